@@ -358,7 +358,7 @@ impl WatchSimulation {
         for number in 0..usize::from(self.front_count) {
             let front = node.front(FrontId(number as u16));
             if self.writers.len() <= number {
-                let id = front.connect(None, self.now_ns);
+                let id = front.at(self.now_ns).connect(None);
                 self.writers.push(Writer {
                     id: id.expect("below the connection limit"),
                     raw: Connection::new(Options::default()),
@@ -367,11 +367,14 @@ impl WatchSimulation {
                 });
             }
             let writer = &mut self.writers[number];
-            let mut connection = front.connection(writer.id).expect("it is connected");
+            let mut connection = front
+                .at(self.now_ns)
+                .connection(writer.id)
+                .expect("it is connected");
             if connection.can_read() {
                 let bytes = writer.raw.to_send();
                 let count = bytes.len().min(1 + self.rng.below(200_000) as usize);
-                connection.received(&bytes[..count], self.now_ns);
+                connection.received(&bytes[..count]);
                 writer.raw.sent(count);
             }
         }
@@ -390,9 +393,12 @@ impl WatchSimulation {
         let node = self.node.as_mut().expect("the node runs");
         for (writer, number) in self.writers.iter_mut().zip(0..) {
             let front = node.front(FrontId(number));
-            let mut connection = front.connection(writer.id).expect("it is connected");
+            let mut connection = front
+                .at(self.now_ns)
+                .connection(writer.id)
+                .expect("it is connected");
             let bytes = connection.output().to_vec();
-            connection.sent(bytes.len(), self.now_ns);
+            connection.sent(bytes.len());
             let Writer { raw, puts, .. } = writer;
             receive(raw, &bytes, |reply| {
                 let put = puts.remove(&reply.id);

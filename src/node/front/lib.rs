@@ -121,6 +121,13 @@ impl Front {
         self.id
     }
 
+    /// Sets the time of all that follows. A front has no clock, so its driver calls this before it passes anything in.
+    #[inline]
+    pub fn at(&mut self, now_ns: u64) -> &mut Front {
+        self.clients.set_time(now_ns);
+        self
+    }
+
     fn resize_window(&mut self) {
         let memory = &self.clients.shared.budgets.limits;
         self.gate
@@ -149,8 +156,7 @@ impl Front {
     /// evicted. If all are in use, one is closed only for a client whose address has fewer
     /// connections. For other clients the result is `None`, and the caller closes the new
     /// connection.
-    pub fn connect(&mut self, peer: Option<IpAddr>, now_ns: u64) -> Option<ConnectionId> {
-        self.clients.shared.now_ns = now_ns;
+    pub fn connect(&mut self, peer: Option<IpAddr>) -> Option<ConnectionId> {
         self.clients.add(peer, self.connections_max)
     }
 
@@ -206,9 +212,9 @@ impl Front {
     // ---- turns
 
     /// Processes a message from the replica or the worker.
-    pub fn step(&mut self, input: FrontInput, now_ns: u64) {
+    pub fn step(&mut self, input: FrontInput) {
+        let now_ns = self.clients.shared.now_ns();
         let shared = &mut self.clients.shared;
-        shared.now_ns = now_ns;
         if let FrontInput::RaftStatus(status) = &input {
             shared.header.raft_term = status.term;
             self.gate.admission_mut().set_detached(status.is_detached);
@@ -232,8 +238,7 @@ impl Front {
 
     /// Begins a turn: continues connections that had paused, and ends the waits of parked requests. The
     /// messages for the replica are complete after this.
-    pub fn begin_turn(&mut self, now_ns: u64) {
-        self.clients.shared.now_ns = now_ns;
+    pub fn begin_turn(&mut self) {
         self.continue_stop();
         self.gate.begin_turn();
         let admit = |operation: &Operation<'_>| self.gate.admission().admit(operation);
@@ -254,8 +259,8 @@ impl Front {
 
     /// Ends a turn: serves reads that have waited, delivers published events to watches, and does a quantum of bulk
     /// work. Adds what the worker has to do to `out`.
-    pub fn end_turn(&mut self, now_ns: u64, out: &mut Vec<FrontOutput>) {
-        self.clients.shared.now_ns = now_ns;
+    pub fn end_turn(&mut self, out: &mut Vec<FrontOutput>) {
+        let now_ns = self.clients.shared.now_ns();
         self.resume_ready();
         let next_in_window = self.gate.continue_waiting(&self.router, &mut self.clients);
         out.extend(next_in_window.map(FrontOutput::WindowOpened));
@@ -280,7 +285,7 @@ impl Front {
     /// Serves the parked requests that are ready: a quantum for the light clients, and one for the pipelines.
     fn resume_ready(&mut self) {
         let (clients, router) = (&mut self.clients, &mut self.router);
-        let now_ns = clients.shared.now_ns;
+        let now_ns = clients.shared.now_ns();
         let turn = &mut TurnContext::new(&self.reader, now_ns);
         for of_pipelines in [false, true] {
             turn.cost_max = turn.cost + clients.shared.scheduler.quantum(now_ns);
@@ -296,7 +301,7 @@ impl Front {
 
     /// Delivers new events to the live watches, and then runs the turn's quanta. Returns whether bulk work ran.
     fn deliver_and_run_quantum(&mut self) -> bool {
-        self.router.count_turn(self.clients.shared.now_ns);
+        self.router.count_turn(self.clients.shared.now_ns());
         // Laggards normally get only the quantum below, which the scheduler may skip. Each turn may publish more events
         // than that quantum delivers, so watches that are falling behind get a long one in every turn.
         let laggard_cost = if self.router.watch_lag().is_growing {
@@ -311,10 +316,10 @@ impl Front {
         if lag.is_large {
             // A watch stream receives a limited number of bytes in each turn, so it needs many turns to catch up. Short
             // quanta make the turns follow each other sooner.
-            shared.scheduler.shorten(shared.now_ns);
+            shared.scheduler.shorten(shared.now_ns());
         }
         let has_output = shared.has_changed();
-        let Some(size) = shared.scheduler.end_turn(has_output, shared.now_ns) else {
+        let Some(size) = shared.scheduler.end_turn(has_output, shared.now_ns()) else {
             return false;
         };
         let has_backlog = shared.scheduler.has_backlog();
@@ -360,8 +365,7 @@ impl Front {
     }
 
     /// Takes the result of a [`FrontOutput::Slice`], and continues its response.
-    pub fn end_slice(&mut self, slice: ReadSlice, now_ns: u64) {
-        self.clients.shared.now_ns = now_ns;
+    pub fn end_slice(&mut self, slice: ReadSlice) {
         self.router.end_slice(slice, &mut self.clients);
     }
 
@@ -395,7 +399,7 @@ impl Front {
             router.refuse_reads_without_memory(clients);
         }
         self.lingering.close_quiet(router, clients);
-        let now_ns = clients.shared.now_ns;
+        let now_ns = clients.shared.now_ns();
         if now_ns < self.next_scan_ns {
             return;
         }

@@ -32,18 +32,18 @@ impl OwnFront {
             FrontInput::Defragmented { .. } => self.measure(now_ns, host),
             _ => {}
         }
-        self.front.step(input, now_ns);
+        self.front.at(now_ns).step(input);
     }
 
     /// Tells the front the time of day, and the size of the store.
     pub fn measure(&mut self, now_ns: u64, host: &impl Host) {
         for input in host.measurements() {
-            self.front.step(input, now_ns);
+            self.front.at(now_ns).step(input);
         }
     }
 
     pub fn begin_turn(&mut self, now_ns: u64) {
-        self.front.begin_turn(now_ns);
+        self.front.at(now_ns).begin_turn();
     }
 
     /// Returns the next message for the replica.
@@ -69,7 +69,7 @@ impl OwnFront {
     /// Ends the front's turn, and carries out its outputs.
     pub fn end_turn(&mut self, now_ns: u64, host: &mut impl Host) -> NextTurn {
         let mut next = NextTurn::NEVER;
-        self.front.end_turn(now_ns, &mut self.outputs);
+        self.front.at(now_ns).end_turn(&mut self.outputs);
         for output in self.outputs.drain(..) {
             match output {
                 FrontOutput::TurnAt(at_ns) => next.timer_ns = next.timer_ns.or(Some(at_ns)),

@@ -72,7 +72,7 @@ impl ClientFront {
     /// Connects to the front of a member that has just started.
     fn new(member: &mut Member, id: FrontId, decoder: Connection) -> ClientFront {
         let front = member.node.as_mut().expect("it runs").front(id);
-        let connection = front.connect(None, member.clock_ns);
+        let connection = front.at(member.clock_ns).connect(None);
         ClientFront {
             process: member.front(),
             id,
@@ -98,14 +98,20 @@ impl ClientFront {
         let mut has_work = true;
         while has_work {
             let front = node.front(self.id);
-            let mut connection = front.connection(self.connection).expect("it is open");
+            let mut connection = front
+                .at(now_ns)
+                .connection(self.connection)
+                .expect("it is open");
             if connection.can_read() && !self.unsent.is_empty() {
-                connection.received(&std::mem::take(&mut self.unsent), now_ns);
+                connection.received(&std::mem::take(&mut self.unsent));
             }
             let has_run = node.run_front(self.id, now_ns);
 
             let front = node.front(self.id);
-            let mut connection = front.connection(self.connection).expect("it is open");
+            let mut connection = front
+                .at(now_ns)
+                .connection(self.connection)
+                .expect("it is open");
             assert_eq!(connection.socket_action(), SocketAction::Open);
             let bytes = connection.output().len();
             receive(&mut self.decoder, connection.output(), |reply| {
@@ -113,7 +119,7 @@ impl ClientFront {
             });
             // As in the runtime. Each call offers held input again, which may be waiting for the replica.
             if bytes > 0 {
-                connection.sent(bytes, now_ns);
+                connection.sent(bytes);
             }
             has_work = has_run && front.has_work() && !node.mail.is_replica_inbox_full();
         }

@@ -46,7 +46,8 @@ impl Site {
         let front = member.node.as_mut()?.front(WATCH_FRONT);
         let connections = ["root", APP].map(|name| {
             let id = front
-                .connect(None, now_ns)
+                .at(now_ns)
+                .connect(None)
                 .expect("below the connection limit");
             let mut connection = front.connection(id).expect("it is new");
             connection.require_http1();
@@ -67,9 +68,9 @@ impl Site {
     ) -> Vec<(u64, Result<Vec<u8>, Status>)> {
         let mut all = Vec::new();
         for id in self.connections {
-            let mut connection = front.connection(id).expect("it stays");
+            let mut connection = front.at(now_ns).connection(id).expect("it stays");
             let responses = connection.http().take_responses();
-            connection.sent(responses.bytes.len(), now_ns);
+            connection.sent(responses.bytes.len());
             for (response, message) in responses.into_messages() {
                 all.push((
                     response.stream,
@@ -124,11 +125,12 @@ impl PermissionClients {
             let token = self.token.as_deref().filter(|_| is_user && rng.one_in(2));
             let credentials = token.map_or(Credentials::Certificate, Credentials::Token);
             let mut connection = front
+                .at(member.clock_ns)
                 .connection(site.connections[usize::from(is_user)])
                 .expect("it stays");
             connection
                 .http()
-                .call(credentials, self.streams, method, &message, member.clock_ns);
+                .call(credentials, self.streams, method, &message);
         }
         self.sites.insert(member.place, site);
     }

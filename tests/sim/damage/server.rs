@@ -72,7 +72,7 @@ impl Server {
         settings.real_fronts = vec![front_config(FRONT, 1, boot, boot)];
         settings.shared_front = Some(FRONT);
         let mut node = Node::start(&disk, &settings, boot, now_ns)?;
-        let id = node.front(FRONT).connect(None, now_ns);
+        let id = node.front(FRONT).at(now_ns).connect(None);
         let mut server = Server {
             disk,
             now_ns,
@@ -181,10 +181,13 @@ impl Server {
     fn try_step(&mut self) -> Result<(), Stopped> {
         self.now_ns += MS;
         let (now_ns, front) = (self.now_ns, self.node.front(FRONT));
-        let mut connection = front.connection(self.id).expect("it is connected");
+        let mut connection = front
+            .at(now_ns)
+            .connection(self.id)
+            .expect("it is connected");
         if self.is_ready && connection.can_read() {
             let count = self.client.to_send().len();
-            connection.received(self.client.to_send(), now_ns);
+            connection.received(self.client.to_send());
             self.client.sent(count);
         }
         for output in self.node.turn(now_ns)? {
@@ -197,9 +200,12 @@ impl Server {
         self.node.log_step(10)?;
         self.node.checkpoint_step()?;
         let front = self.node.front(FRONT);
-        let mut connection = front.connection(self.id).expect("it is connected");
+        let mut connection = front
+            .at(now_ns)
+            .connection(self.id)
+            .expect("it is connected");
         let bytes = connection.output().to_vec();
-        connection.sent(bytes.len(), now_ns);
+        connection.sent(bytes.len());
         receive(&mut self.client, &bytes, |reply| {
             let answer = match &reply.body {
                 Reply::Range { kvs, .. } => {

@@ -17,7 +17,7 @@ pub struct Peer {
 impl Server {
     pub fn connect(&mut self, front: usize) -> Peer {
         let now_ns = self.now_ns;
-        let id = self.front(front).connect(None, now_ns).unwrap();
+        let id = self.front(front).at(now_ns).connect(None).unwrap();
         Peer {
             front,
             id,
@@ -28,8 +28,12 @@ impl Server {
 
     fn send(&mut self, peer: &mut Peer) {
         let now_ns = self.now_ns;
-        let mut connection = self.front(peer.front).connection(peer.id).unwrap();
-        connection.received(peer.raw.to_send(), now_ns);
+        let mut connection = self
+            .front(peer.front)
+            .at(now_ns)
+            .connection(peer.id)
+            .unwrap();
+        connection.received(peer.raw.to_send());
         peer.raw.sent(peer.raw.to_send().len());
     }
 
@@ -42,7 +46,11 @@ impl Server {
     /// Returns the revision of each response: that of its last event, or 0.
     pub fn read(&mut self, peer: &mut Peer, bytes_max: usize) -> Vec<i64> {
         let now_ns = self.now_ns;
-        let mut connection = self.front(peer.front).connection(peer.id).unwrap();
+        let mut connection = self
+            .front(peer.front)
+            .at(now_ns)
+            .connection(peer.id)
+            .unwrap();
         let count = connection.output().len().min(bytes_max);
         let mut revisions = Vec::new();
         receive(&mut peer.raw, &connection.output()[..count], |reply| {
@@ -54,7 +62,7 @@ impl Server {
                 _ => 0,
             });
         });
-        connection.sent(count, now_ns);
+        connection.sent(count);
         revisions
     }
 

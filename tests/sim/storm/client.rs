@@ -42,7 +42,7 @@ pub struct Client {
 impl Client {
     pub fn connect(server: &mut Server, front: usize, protocol: Protocol, link: Link) -> Client {
         let now_ns = server.now_ns;
-        let id = server.front(front).connect(None, now_ns).unwrap();
+        let id = server.front(front).at(now_ns).connect(None).unwrap();
         let grpc = match protocol {
             Protocol::Native => None,
             Protocol::Grpc(stack) => Some(GrpcConnection::new(
@@ -114,13 +114,13 @@ impl Client {
             }
             return grpc.step(front, self.id, &mut self.open, now_ns);
         }
-        let front = &mut front.connection(self.id).unwrap();
+        let front = &mut front.at(now_ns).connection(self.id).unwrap();
         assert_eq!(
             front.socket_action(),
             SocketAction::Open,
             "a client is disconnected"
         );
-        self.send_frames(front, now_ns) | self.receive_frames(front, now_ns)
+        self.send_frames(front) | self.receive_frames(front)
     }
 
     fn cancel(&mut self, number: u64) {
@@ -134,7 +134,7 @@ impl Client {
         }
     }
 
-    fn send_frames(&mut self, front: &mut FrontConnection<'_>, now_ns: u64) -> bool {
+    fn send_frames(&mut self, front: &mut FrontConnection<'_>) -> bool {
         if self.unsent_frames.is_empty() || !front.can_read() {
             return false;
         }
@@ -143,12 +143,12 @@ impl Client {
             .input_capacity(1)
             .min(limits::READ_BYTES_PER_TURN)
             .min(bytes.len());
-        front.received(&bytes[..count], now_ns);
+        front.received(&bytes[..count]);
         self.unsent_frames.drain(..count);
         count > 0
     }
 
-    fn receive_frames(&mut self, front: &mut FrontConnection<'_>, now_ns: u64) -> bool {
+    fn receive_frames(&mut self, front: &mut FrontConnection<'_>) -> bool {
         let count = front.output().len().min(self.link.down_bytes);
         if count == 0 {
             return false;
@@ -167,7 +167,7 @@ impl Client {
                 assert!(open.may_give_up && is_late, "{open:?}: {refusal:?}");
             }
         });
-        front.sent(count, now_ns);
+        front.sent(count);
         true
     }
 

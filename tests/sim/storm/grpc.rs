@@ -156,7 +156,7 @@ impl GrpcConnection {
         let bytes = self
             .up
             .receive(capacity.min(limits::READ_BYTES_PER_TURN), now_ns);
-        let mut http2 = front.http2(id).unwrap();
+        let mut http2 = front.at(now_ns).http2(id).unwrap();
         assert_eq!(
             http2.socket_action(),
             SocketAction::Open,
@@ -166,14 +166,14 @@ impl GrpcConnection {
         {
             return false;
         }
-        http2.receive(&bytes, now_ns);
-        let output = http2.output(now_ns);
+        http2.receive(&bytes);
+        let output = http2.output();
         let sent = self
             .down
             .send(output, self.link.down_bytes, now_ns + self.link.delay_ns);
         let has_more = sent < output.len();
         if sent > 0 {
-            http2.sent(sent, now_ns);
+            http2.sent(sent);
         }
         while http2.next_event().is_some() {}
         self.is_woken = has_more || http2.has_work();

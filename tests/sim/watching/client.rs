@@ -194,7 +194,7 @@ impl Watcher {
 
     /// Connects, and continues every watch after the last event that it received.
     pub fn connect(&mut self, front: &mut Front, now_ns: u64) {
-        self.id = front.connect(None, now_ns);
+        self.id = front.at(now_ns).connect(None);
         assert!(self.id.is_some(), "below the connection limit");
         self.raw = Connection::new(Options::default());
         self.watches.retain(|_, watch| !watch.cancelled);
@@ -219,11 +219,11 @@ impl Watcher {
     /// Delivers some of the client's output to the front.
     pub fn send_requests(&mut self, front: &mut Front, most: usize, now_ns: u64) {
         let Some(id) = self.id else { return };
-        let mut connection = front.connection(id).expect("it is connected");
+        let mut connection = front.at(now_ns).connection(id).expect("it is connected");
         if connection.can_read() {
             let bytes = self.raw.to_send();
             let count = bytes.len().min(most);
-            connection.received(&bytes[..count], now_ns);
+            connection.received(&bytes[..count]);
             self.raw.sent(count);
         }
         assert_eq!(
@@ -242,10 +242,10 @@ impl Watcher {
         history: &History,
     ) {
         let Some(id) = self.id else { return };
-        let mut connection = front.connection(id).expect("it is connected");
+        let mut connection = front.at(now_ns).connection(id).expect("it is connected");
         let bytes = connection.output();
         let bytes = bytes[..bytes.len().min(most)].to_vec();
-        connection.sent(bytes.len(), now_ns);
+        connection.sent(bytes.len());
         let mut responses = Vec::new();
         receive(&mut self.raw, &bytes, |reply| {
             let response = reply.body.to_watch().expect("watches only");

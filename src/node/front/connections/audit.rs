@@ -20,14 +20,15 @@ impl Shared {
         address: Option<SocketAddr>,
         record: impl FnOnce(&mut ClientRecorder, &Author<'_>, u64),
     ) {
+        let now_ns = self.now_ns();
         if let Some(recorder) = &mut self.audit {
             let author = Author {
-                unix_ms: self.access.unix_ms(self.now_ns),
+                unix_ms: self.access.unix_ms(now_ns),
                 user: &user().unwrap_or_default(),
                 address,
                 is_automatic: false,
             };
-            record(recorder, &author, self.now_ns);
+            record(recorder, &author, now_ns);
         }
     }
 

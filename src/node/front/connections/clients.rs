@@ -78,8 +78,7 @@ struct Slot {
 
 /// The state that all connections of a front share.
 pub struct Shared {
-    /// The time of the front's current input.
-    pub now_ns: u64,
+    now_ns: u64,
     /// How long a request may wait for its response.
     pub request_limit_ns: u64,
     /// The header of responses; its revision is the newest one seen.
@@ -157,6 +156,11 @@ impl Clients {
                 pool: Vec::new(),
             },
         }
+    }
+
+    #[inline]
+    pub fn set_time(&mut self, now_ns: u64) {
+        self.shared.now_ns = now_ns;
     }
 
     /// Returns the number of connections.
@@ -259,6 +263,12 @@ impl Clients {
 }
 
 impl Shared {
+    /// Returns the time of the front's current input.
+    #[inline]
+    pub fn now_ns(&self) -> u64 {
+        self.now_ns
+    }
+
     /// Returns the header of a response at `revision`.
     pub fn header_at(&mut self, revision: i64) -> api::Header {
         self.header.revision = self.header.revision.max(revision);

@@ -31,7 +31,7 @@ const MS: u64 = 1_000_000;
 impl Shared {
     /// Returns whether the connections with permits have completed no message for too long.
     fn is_input_stalled(&self) -> bool {
-        let idle_ns = self.now_ns.saturating_sub(self.waiting.progress_ns);
+        let idle_ns = self.now_ns().saturating_sub(self.waiting.progress_ns);
         self.waiting.permits == OVERDRAFT_PERMITS && idle_ns > limits::OVERDRAFT_STALL_MS * MS
     }
 
@@ -182,7 +182,7 @@ impl Client<'_> {
     /// Buffers received bytes; returns `false` if they exceed the budget and have to be refused.
     pub fn try_keep_input(&mut self, bytes: &[u8]) -> bool {
         if self.connection.input.is_empty() {
-            self.connection.begin_frame(self.shared.now_ns);
+            self.connection.begin_frame(self.shared.now_ns());
             self.connection.input.ensure_buffer(|| self.shared.buffer());
         }
         // Input that is held at a limit is kept even beyond the budget. It is small, because the
@@ -194,7 +194,7 @@ impl Client<'_> {
         }
         self.connection.input.append(bytes);
         if limits::is_upload_progress(self.connection.input.len(), bytes.len()) {
-            self.connection.begin_frame(self.shared.now_ns);
+            self.connection.begin_frame(self.shared.now_ns());
         }
         true
     }
@@ -232,10 +232,10 @@ impl Client<'_> {
         let flow = &self.connection.flow;
         let shared = &mut *self.shared;
         if let Some(since_ns) = flow.permit_since_ns {
-            shared.waiting.progress_ns = shared.now_ns;
+            shared.waiting.progress_ns = shared.now_ns();
             // A connection that still has an overdraft passes its permit on after some time, but only while half of the
             // limit on overdrafts is free. The next holder could otherwise be refused in the middle of its own message.
-            let is_due = shared.now_ns.saturating_sub(since_ns) >= OVERDRAFT_PERMIT_MS * MS
+            let is_due = shared.now_ns().saturating_sub(since_ns) >= OVERDRAFT_PERMIT_MS * MS
                 && shared.budgets.used().overdraft < shared.overdraft_max() / 2;
             if flow.overdraft == 0 || is_due {
                 self.return_permit();
@@ -249,16 +249,16 @@ impl Client<'_> {
         let Some(since_ns) = flow.permit_since_ns else {
             return;
         };
-        let held_ns = self.shared.now_ns.saturating_sub(since_ns);
+        let held_ns = self.shared.now_ns().saturating_sub(since_ns);
         if flow.overdraft == 0 && held_ns >= OVERDRAFT_PERMIT_MS * MS && self.input_share() > 0 {
             self.return_permit();
         }
     }
 
     fn take_permit(&mut self) {
-        self.connection.flow.permit_since_ns = Some(self.shared.now_ns);
+        self.connection.flow.permit_since_ns = Some(self.shared.now_ns());
         self.shared.waiting.permits += 1;
-        self.shared.waiting.progress_ns = self.shared.now_ns;
+        self.shared.waiting.progress_ns = self.shared.now_ns();
     }
 
     fn return_permit(&mut self) {
@@ -274,7 +274,7 @@ impl Client<'_> {
     }
 
     fn continue_reading(&mut self) {
-        self.connection.flow.continued_ns = self.shared.now_ns;
+        self.connection.flow.continued_ns = self.shared.now_ns();
         self.try_resume(false);
         self.mark_changed();
     }
@@ -294,7 +294,7 @@ impl Clients {
         if congestion.is_any() {
             // The holders of the permits may be waiting for the replica, and cannot complete a message then. That time
             // must not count as a stall, after which input would be refused.
-            self.shared.waiting.progress_ns = self.shared.now_ns;
+            self.shared.waiting.progress_ns = self.shared.now_ns();
         }
         for _ in 0..WAITERS_PER_TURN {
             let for_replica = !congestion.is_any() && self.continue_next_for_replica().is_some();

@@ -105,7 +105,7 @@ impl<'f> Checks<'f> {
         if roster.version >= cluster_version::ATOMIC_OPS {
             self.admission.supports_atomic_ops = true;
             Ok(())
-        } else if self.member.awaits_versions(client.shared.now_ns) {
+        } else if self.member.awaits_versions(client.shared.now_ns()) {
             // The request waits for one barrier after another, until that time has passed or a barrier fails.
             Err(Rejection::RecheckAfterBarrier)
         } else {
@@ -287,9 +287,9 @@ fn moment(client: &Client<'_>, number: u64, operation: &Operation<'_>) -> Moment
         && let Some(stream) = client.connection.watches.get(number)
         && stream.caller.is_some()
     {
-        Moment::OnStream(client.shared.now_ns)
+        Moment::OnStream(client.shared.now_ns())
     } else {
-        Moment::Arrival(client.shared.now_ns)
+        Moment::Arrival(client.shared.now_ns())
     }
 }
 
@@ -302,7 +302,7 @@ pub fn with_auth_context<'a>(
 ) -> RequestInfo<'a> {
     let access = &client.shared.access;
     let address = client.connection.identity.address;
-    let context = access.auth_context(authorization, info.caller, address, client.shared.now_ns);
+    let context = access.auth_context(authorization, info.caller, address, client.shared.now_ns());
     info.envelope.origin = context.into();
     // While authentication is disabled, the check does not verify tokens. The request may be checked again after
     // authentication has been enabled, and the unverified token must not name its user then. So the caller is dropped.

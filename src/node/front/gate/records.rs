@@ -7,7 +7,7 @@ use crate::waiting::waiter::RequestInfo;
 /// Counts a request by the prefix of its key, if an operator has asked for that.
 #[inline]
 pub fn count_by_prefix(client: &mut Client<'_>, info: &RequestInfo<'_>, operation: &Operation<'_>) {
-    let now_ns = client.shared.now_ns;
+    let now_ns = client.shared.now_ns();
     let counter = &mut client.shared.prefix_counter;
     if counter.is_on() {
         counter.begin(client.id, info.number, operation, info.bytes, now_ns);
@@ -25,7 +25,7 @@ pub fn begin_trace(client: &mut Client<'_>, number: u64, operation: &Operation<'
     if client.connection.protocol.has_call_streams() {
         return;
     }
-    let now_ns = client.shared.now_ns;
+    let now_ns = client.shared.now_ns();
     let timings = &mut client.shared.timings;
     let is_sampled = match &parent {
         Some(parent) => parent.is_sampled,

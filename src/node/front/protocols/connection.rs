@@ -96,11 +96,11 @@ impl FrontConnection<'_> {
     }
 
     /// Returns what the connection's requests may cost now. The caller passes it to [`FrontConnection::settle`].
-    pub fn allowance(&mut self, now_ns: u64) -> Allowance {
+    pub fn allowance(&mut self) -> Allowance {
+        let now_ns = self.client.shared.now_ns();
         let Client {
             connection, shared, ..
         } = &mut self.client;
-        shared.now_ns = now_ns;
         shared.scheduler.allowance(&mut connection.account, now_ns)
     }
 
@@ -111,7 +111,7 @@ impl FrontConnection<'_> {
         } = &mut self.client;
         shared
             .scheduler
-            .settle(&mut connection.account, allowance, shared.now_ns);
+            .settle(&mut connection.account, allowance, shared.now_ns());
     }
 
     /// Puts the connection in the scheduler's backlog, so that its further requests wait for a quantum. When its
@@ -137,7 +137,7 @@ impl FrontConnection<'_> {
         let Some(expected_cost) =
             shared
                 .scheduler
-                .grant(client.id, &mut client.connection.account, shared.now_ns)
+                .grant(client.id, &mut client.connection.account, shared.now_ns())
         else {
             return 0;
         };
@@ -164,7 +164,7 @@ impl FrontConnection<'_> {
     /// watches on other members long before the next leader is elected, and etcd's clients would give up a watch that
     /// is refused for lack of a leader.
     pub fn has_leader(&self) -> bool {
-        let now_ns = self.client.shared.now_ns;
+        let now_ns = self.client.shared.now_ns();
         !self.router.member().is_leaderless_for(1, now_ns)
     }
 
@@ -180,8 +180,7 @@ impl FrontConnection<'_> {
 
     /// Records that `count` bytes of [`FrontConnection::output`], or of
     /// [`HttpConnection::take_responses`], were sent.
-    pub fn sent(&mut self, count: usize, now_ns: u64) {
-        self.client.shared.now_ns = now_ns;
+    pub fn sent(&mut self, count: usize) {
         self.client.sent(count);
         self.router.wake_watches(&mut self.client);
         self.router.wake_responses(&mut self.client);

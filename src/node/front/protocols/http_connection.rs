@@ -45,7 +45,7 @@ impl HttpConnection<'_, '_> {
             .front
             .router
             .member()
-            .is_leaderless(self.front.client.shared.now_ns);
+            .is_leaderless(self.front.client.shared.now_ns());
         let calls = self.front.client.connection.protocol.calls();
         is_leaderless && std::mem::take(&mut calls.requires_leader)
     }
@@ -113,10 +113,9 @@ impl HttpConnection<'_, '_> {
         stream: u64,
         method: Method,
         message: &[u8],
-        now_ns: u64,
     ) -> usize {
+        let now_ns = self.front.client.shared.now_ns();
         let client = &mut self.front.client;
-        client.shared.now_ns = now_ns;
         let mut turn = TurnContext::new(self.front.reader, now_ns);
         if !client.close_if_over_budget() {
             let caller = client
@@ -137,20 +136,12 @@ impl HttpConnection<'_, '_> {
     }
 
     /// Records a message of the call `number`, before it is served.
-    pub fn record_message(
-        &mut self,
-        call: &mut TimedCall,
-        number: u64,
-        message: &[u8],
-        now_ns: u64,
-    ) {
-        self.front.client.shared.now_ns = now_ns;
+    pub fn record_message(&mut self, call: &mut TimedCall, number: u64, message: &[u8]) {
         self.front.client.record_message(call, number, message);
     }
 
     /// Counts the end of the call `number`, and reports it if it was sampled or slow.
-    pub fn record_end(&mut self, call: &mut TimedCall, number: u64, code: Code, now_ns: u64) {
-        self.front.client.shared.now_ns = now_ns;
+    pub fn record_end(&mut self, call: &mut TimedCall, number: u64, code: Code) {
         self.front.client.record_end(call, number, code);
     }
 
@@ -167,7 +158,8 @@ impl HttpConnection<'_, '_> {
 
     /// Returns whether authentication is enabled, and the client's certificate names a user who does
     /// not exist.
-    pub fn has_certificate_of_nobody(&mut self, now_ns: u64) -> bool {
+    pub fn has_certificate_of_nobody(&mut self) -> bool {
+        let now_ns = self.front.client.shared.now_ns();
         let mut turn = TurnContext::new(self.front.reader, now_ns);
         let caller = self.front.client.connection.identity.certificate.as_ref();
         let access = &mut self.front.client.shared.access;
@@ -181,8 +173,7 @@ impl HttpConnection<'_, '_> {
 
     /// Asks for more of a partial response (see [`CallResponse::more`](crate::CallResponse::more)). The
     /// runtime calls this when the client has received the previous piece.
-    pub fn continue_response(&mut self, stream: u64, now_ns: u64) {
-        self.front.client.shared.now_ns = now_ns;
+    pub fn continue_response(&mut self, stream: u64) {
         self.front
             .router
             .continue_response(&mut self.front.client, stream);

@@ -27,7 +27,7 @@ impl HttpStop {
         let wait_ms = limits::STOP_UPLOADS_MS + limits::DEADLINE_SCAN_MS;
         HttpStop {
             awaited,
-            deadline_ns: clients.shared.now_ns + wait_ms * 1_000_000,
+            deadline_ns: clients.shared.now_ns() + wait_ms * 1_000_000,
         }
     }
 
@@ -40,9 +40,9 @@ impl HttpStop {
     pub fn is_over(&mut self, clients: &mut Clients) -> bool {
         let mut is_done = |id: &mut ConnectionId| {
             let client = clients.get(*id);
-            client.is_none_or(|client| !client.connection.expects_calls(client.shared.now_ns))
+            client.is_none_or(|client| !client.connection.expects_calls(client.shared.now_ns()))
         };
         while self.awaited.pop_if(&mut is_done).is_some() {}
-        self.awaited.is_empty() || clients.shared.now_ns >= self.deadline_ns
+        self.awaited.is_empty() || clients.shared.now_ns() >= self.deadline_ns
     }
 }

@@ -47,7 +47,7 @@ impl LingeringConnections {
         let lingering = Lingering {
             writes: Vec::new(),
             last_request_ns: 0,
-            deadline_ns: client.shared.now_ns + limits::STOP_CALLS_MS * 1_000_000,
+            deadline_ns: client.shared.now_ns() + limits::STOP_CALLS_MS * 1_000_000,
         };
         self.linger(router, client, lingering);
     }
@@ -63,7 +63,7 @@ impl LingeringConnections {
         let Some(mut lingering) = self.connections.remove(&client.id) else {
             return router.end_input(client);
         };
-        lingering.last_request_ns = client.shared.now_ns;
+        lingering.last_request_ns = client.shared.now_ns();
         let request = wire::decode_request(frame.kind, frame.body);
         if request.is_ok_and(|request| is_write(&request)) {
             lingering.writes.push(frame.id);
@@ -88,7 +88,7 @@ impl LingeringConnections {
         if supports_notice(client) && client.connection.in_flight.is_empty() {
             return go_away(router, client, &[]);
         }
-        let now_ns = client.shared.now_ns;
+        let now_ns = client.shared.now_ns();
         let (is_busy, last_use_ns) = client.connection.last_use();
         let quiet_ns = now_ns.saturating_sub(last_use_ns.max(lingering.last_request_ns));
         let may_send = is_busy

@@ -41,7 +41,7 @@ impl AuditSearches {
         if self.waiting.len() >= AUDIT_SEARCHES_WAITING {
             return Err(api::Error::TooManyRequests);
         }
-        let deadline_ns = client.shared.now_ns + AUDIT_SEARCH_MS * 1_000_000;
+        let deadline_ns = client.shared.now_ns() + AUDIT_SEARCH_MS * 1_000_000;
         let waiter = pending.add(client, Waiter::new(client, info), deadline_ns)?;
         self.waiting.push_back((waiter, query.clone()));
         Ok(())

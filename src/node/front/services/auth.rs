@@ -112,7 +112,7 @@ impl AuthCalls {
             let purpose = Purpose::Change(change.clone(), envelope);
             return self.queue(client, pending, info, password, purpose);
         }
-        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+        let deadline_ns = client.shared.now_ns() + client.shared.request_limit_ns;
         let waiter = pending.add(client, Waiter::new(client, info), deadline_ns)?;
         pending.propose_change(waiter, &envelope, change);
         Ok(())
@@ -166,7 +166,7 @@ impl AuthCalls {
             client.shared.access.counts.throttled_logins += u64::from(is_login);
             return Err(api::Error::TooManyRequests);
         }
-        let deadline_ns = client.shared.now_ns + PASSWORD_WAIT_MS * MS;
+        let deadline_ns = client.shared.now_ns() + PASSWORD_WAIT_MS * MS;
         let waiter = Waiter {
             pauses_input: client.connection.protocol.keeps_order(),
             ..Waiter::new(client, info)
@@ -214,7 +214,7 @@ impl AuthCalls {
                 pending.complete(clients, call.waiter);
                 continue;
             }
-            let now_ns = clients.shared.now_ns;
+            let now_ns = clients.shared.now_ns();
             let turn = &mut TurnContext::new(reader, now_ns);
             let unix_ms = clients.shared.access.unix_ms(now_ns);
             let step = turn
@@ -263,7 +263,7 @@ impl AuthCalls {
             std::mem::take(&mut self.passwords.is_running),
             "a result follows a job"
         );
-        let turn = &mut TurnContext::new(reader, clients.shared.now_ns);
+        let turn = &mut TurnContext::new(reader, clients.shared.now_ns());
         let is_overtaken = turn
             .root()
             .and_then(|root| self.passwords.is_overtaken(root));

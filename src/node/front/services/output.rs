@@ -66,8 +66,9 @@ impl Clients {
         }
         let calls = shared.ended_calls.drain(..);
         out.extend(calls.map(|(id, call)| FrontOutput::CallEnded(id, call)));
+        let now_ns = shared.now_ns();
         if let Some(audit) = &mut shared.audit
-            && let Some((batch, suppressed)) = audit.take(shared.now_ns, is_stopping)
+            && let Some((batch, suppressed)) = audit.take(now_ns, is_stopping)
         {
             let batch = Box::new(batch);
             out.push(FrontOutput::AuditRecords { batch, suppressed });

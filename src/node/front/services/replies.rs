@@ -84,8 +84,8 @@ pub fn refuse_parked(
 
 /// Answers the requests whose deadline has passed.
 pub fn expire(pending: &mut Pending, workflows: &mut LockWorkflows, clients: &mut Clients) {
-    let shared = &mut clients.shared;
-    for waiter in pending.take_expired(&mut shared.budgets, shared.now_ns) {
+    let now_ns = clients.shared.now_ns();
+    for waiter in pending.take_expired(&mut clients.shared.budgets, now_ns) {
         refuse_waiter(workflows, &waiter, waiter.overdue(), clients);
     }
 }
@@ -161,7 +161,7 @@ fn denial_to_report(
     error: api::AuthError,
     reader: &Reader,
 ) -> api::AuthError {
-    let now_ns = client.shared.now_ns;
+    let now_ns = client.shared.now_ns();
     let mut turn = TurnContext::new(reader, now_ns);
     let Ok(root) = turn.root() else {
         return error;

@@ -48,7 +48,7 @@ pub fn repeat_checked(
     let action = action.expect("the state machine has encoded it");
     let class = action.request().map_or(Class::Root, Class::of);
     let (shared, caller) = (client.shared, waiter.caller.as_ref());
-    let turn = &mut TurnContext::new(reader, shared.now_ns);
+    let turn = &mut TurnContext::new(reader, shared.now_ns());
     let authorization = match shared.check_again(caller, class, turn) {
         Ok(authorization) => authorization,
         Err(Refusal::Denied(error)) => return Err(OutcomeKind::Denied(error)),

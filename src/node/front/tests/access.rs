@@ -20,7 +20,7 @@ impl Bench {
             "{outcome:?}"
         );
         txn.commit(&meta.encode());
-        self.front.step(FrontInput::Published, self.now_ns);
+        self.front.at(self.now_ns).step(FrontInput::Published);
     }
 
     /// Grants or revokes the permission of the user `app` for a key.
@@ -91,7 +91,7 @@ impl Bench {
     /// Returns the responses to the calls of a connection.
     fn results(&mut self, id: ConnectionId) -> Vec<Result<Vec<u8>, Status>> {
         let responses = self.front.take_responses(id);
-        self.front.sent(id, responses.bytes.len(), self.now_ns);
+        self.front.at(self.now_ns).sent(id, responses.bytes.len());
         let result = |(call, message): (CallResponse, bytes::Bytes)| {
             call.refused.map_or_else(|| Ok(message[5..].to_vec()), Err)
         };
@@ -110,7 +110,8 @@ impl Bench {
         let job = self.begin_password().unwrap();
         assert!(!self.front.router.auth().has_job());
         self.front
-            .step(FrontInput::Password(job.run(|| 0)), self.now_ns);
+            .at(self.now_ns)
+            .step(FrontInput::Password(job.run(|| 0)));
         field(&self.results(id).remove(0).unwrap(), 2)
             .unwrap()
             .bytes()
@@ -120,13 +121,12 @@ impl Bench {
 
     fn get_with(&mut self, id: ConnectionId, token: &[u8]) -> Result<(), Status> {
         let read = b"\x0a\x03own";
-        self.front.connection(id).unwrap().http().call(
-            Credentials::Token(token),
-            2,
-            Method::Range,
-            read,
-            self.now_ns,
-        );
+        self.front
+            .at(self.now_ns)
+            .connection(id)
+            .unwrap()
+            .http()
+            .call(Credentials::Token(token), 2, Method::Range, read);
         self.results(id).remove(0).map(drop)
     }
 }
@@ -363,10 +363,10 @@ fn a_watch_that_began_without_authentication_is_checked_when_it_is_enabled() {
     bench.front.call(named, 5, Method::Watch, own, 0);
     bench.change_users(Change::Disable);
     bench.front.call(named, 5, Method::Watch, other, 0);
-    let mut connection = bench.front.connection(with_token).unwrap();
+    let mut connection = bench.front.at(bench.now_ns).connection(with_token).unwrap();
     connection
         .http()
-        .call(Credentials::Token(&token), 5, Method::Watch, own, 0);
+        .call(Credentials::Token(&token), 5, Method::Watch, own);
     bench.turn();
     assert_eq!(
         [named, with_token].map(|id| bench.results(id).len()),
@@ -418,7 +418,7 @@ fn a_login_that_a_change_of_its_password_overtakes_is_judged_by_the_new_one() {
             hash: hash.to_string().into(),
         });
         while let Some(next) = job {
-            bench.front.step(FrontInput::Password(next.run(|| 0)), 0);
+            bench.front.at(0).step(FrontInput::Password(next.run(|| 0)));
             job = bench.begin_password();
         }
         let outcome = bench.results(id).remove(0).map(|response| {
@@ -466,10 +466,11 @@ fn a_member_that_may_have_lost_a_change_of_users_serves_only_after_a_barrier() {
     ] {
         bench
             .front
+            .at(bench.now_ns)
             .connection(id)
             .unwrap()
             .http()
-            .call(credentials, 1, Method::Range, read, 0);
+            .call(credentials, 1, Method::Range, read);
         if let Some(ok) = barrier {
             bench.pass_barrier(ok);
         }
@@ -577,7 +578,7 @@ fn a_malformed_login_leaves_the_connection_without_a_user() {
     frames[start + wire::FRAME_HEADER_BYTES] = 9;
     let crc = crc32fast::hash(&frames[start + 4..]);
     frames[start..start + 4].copy_from_slice(&crc.to_le_bytes());
-    bench.front.received(client.id, &frames, 0);
+    bench.front.at(0).received(client.id, &frames);
     client.put(b"own", 3);
     client.send(&mut bench);
     assert!(bench.batches().is_empty());
@@ -591,13 +592,13 @@ fn a_write_that_a_new_password_overtakes_reports_that_its_token_has_ended() {
     let id = bench.front.connect_http(None, 0).unwrap();
     let token = bench.log_in(id);
     let put = b"\x0a\x03own";
-    bench.front.connection(id).unwrap().http().call(
-        Credentials::Token(&token),
-        2,
-        Method::Put,
-        put,
-        0,
-    );
+    bench
+        .front
+        .at(bench.now_ns)
+        .connection(id)
+        .unwrap()
+        .http()
+        .call(Credentials::Token(&token), 2, Method::Put, put);
     let waiter = Bench::waiters(&bench.batches())[0];
     bench.change_users(Change::SetPassword {
         user: "app".into(),

@@ -8,7 +8,7 @@ use quoin_protocol::api::{AddRequest, AppendRequest, ClaimAction, ClaimPrefixes,
 impl Bench {
     pub(super) fn connect_negotiating(&mut self) -> Client {
         Client {
-            id: self.front.connect(None, self.now_ns).unwrap(),
+            id: self.front.at(self.now_ns).connect(None).unwrap(),
             raw: Connection::negotiating(Options::default()),
         }
     }

@@ -13,10 +13,10 @@ const GREETING: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0";
 impl Bench {
     /// Opens a connection that is detected as HTTP/2.
     pub(super) fn connect_http(&mut self) -> ConnectionId {
-        let id = self.front.connect(None, self.now_ns).unwrap();
-        self.front.received(id, &GREETING[..9], self.now_ns);
+        let id = self.front.at(self.now_ns).connect(None).unwrap();
+        self.front.at(self.now_ns).received(id, &GREETING[..9]);
         assert_eq!(self.front.socket_action(id), SocketAction::Open);
-        self.front.received(id, &GREETING[9..], self.now_ns);
+        self.front.at(self.now_ns).received(id, &GREETING[9..]);
         assert_eq!(
             self.front.socket_action(id),
             SocketAction::Http(HttpVersion::Two)
@@ -32,7 +32,7 @@ impl Bench {
     /// Takes the finished calls, and reports them as sent.
     pub(super) fn responses(&mut self, id: ConnectionId) -> Vec<(u64, Result<Vec<u8>, Status>)> {
         let responses = self.front.take_responses(id);
-        self.front.sent(id, responses.bytes.len(), self.now_ns);
+        self.front.at(self.now_ns).sent(id, responses.bytes.len());
         let mut rest = &responses.bytes[..];
         let mut begin = 0;
         let list = responses.list.into_iter().map(|answer| {
@@ -200,7 +200,7 @@ fn answers_count_until_they_have_left() {
     assert!(!bench.front.can_accept_call(http), "taken is not sent");
     let total = responses.bytes.len();
     assert_eq!(bench.front.waiting().1, total);
-    bench.front.sent(http, total, 0);
+    bench.front.at(0).sent(http, total);
     assert!(bench.front.can_accept_call(http));
     assert_eq!(bench.front.waiting(), (0, 0));
 }
@@ -243,7 +243,7 @@ fn a_call_that_stalls_keeps_its_watches_waiting_and_no_others() {
         more += bench.responses(http).len();
     }
     assert_eq!(more, 5);
-    bench.front.sent(http, responses.bytes.len(), 0);
+    bench.front.at(0).sent(http, responses.bytes.len());
     bench.front.set_stalled(http, 1, false);
     let mut bytes = 0;
     for _ in 0..30 {
@@ -281,7 +281,7 @@ fn a_progress_request_is_answered_once_the_client_keeps_up() {
     bench.call(http, 1, Method::Watch, &[0x1a, 0]);
     bench.deliver_events();
     assert_eq!(bench.responses(http), []);
-    bench.front.sent(http, responses.bytes.len(), 0);
+    bench.front.at(0).sent(http, responses.bytes.len());
     bench.deliver_events();
     let told = bench.responses(http);
     assert!(matches!(told[..], [(1, Ok(_))]), "{told:?}");
@@ -348,7 +348,7 @@ fn a_stop_refuses_new_calls_and_finishes_old_ones() {
     let http = bench.connect_http();
     bench.call(http, 1, Method::Put, &put(b'k'));
     let batches = bench.batches();
-    bench.front.step(FrontInput::Stop, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Stop);
     bench.call(http, 2, Method::Put, &put(b'k'));
     let stopped = refused(Code::Unavailable, "etcdserver: server stopped");
     assert_eq!(bench.responses(http), [(2, stopped)]);

@@ -92,7 +92,7 @@ fn portions(bench: &mut Bench, http: ConnectionId) -> Vec<Vec<u8>> {
     let next = || {
         bench.deliver_events();
         let bytes = bench.front.take_responses(http).bytes;
-        bench.front.sent(http, bytes.len(), bench.now_ns);
+        bench.front.at(bench.now_ns).sent(http, bytes.len());
         (!bytes.is_empty()).then_some(bytes)
     };
     std::iter::from_fn(next).collect()

@@ -50,7 +50,7 @@ fn settle(bench: &mut Bench) -> Vec<FrontMessage> {
 
 /// Reports the newest root to the front, and lets it do all that follows.
 fn notify(bench: &mut Bench) -> Vec<FrontMessage> {
-    bench.front.step(FrontInput::Published, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Published);
     settle(bench)
 }
 
@@ -122,7 +122,7 @@ fn an_item_wakes_one_waiter_in_the_turn_of_its_root() {
     let mut bench = Bench::new();
     let mut client = waiting(&mut bench, 3);
     bench.publish(b"q/1", b"item");
-    bench.front.step(FrontInput::Published, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Published);
     bench.turn();
     let mut replies = Vec::new();
     let read = client.read(&mut bench, usize::MAX, |reply| {
@@ -237,7 +237,7 @@ fn a_wait_ends_at_its_own_time_or_at_the_timeout_of_its_frame() {
         frame[10..12].copy_from_slice(&timeout_ms.to_le_bytes());
         let crc = crc32fast::hash(&frame[4..]);
         frame[..4].copy_from_slice(&crc.to_le_bytes());
-        bench.front.received(client.id, &frame, bench.now_ns);
+        bench.front.at(bench.now_ns).received(client.id, &frame);
         settle(&mut bench);
     }
     pass(&mut bench, 19_999);
@@ -310,7 +310,7 @@ fn a_wait_that_its_client_has_given_up_takes_no_item() {
     let [mut cancelled, mut half_closed, closed, mut patient] =
         [(); 4].map(|()| waiting(&mut bench, 1));
     let cancel = frame(wire::Kind::Cancel.number(), 0, 1, b"");
-    bench.front.received(cancelled.id, &cancel, bench.now_ns);
+    bench.front.at(bench.now_ns).received(cancelled.id, &cancel);
     settle(&mut bench);
     bench.front.input_ended(half_closed.id);
     bench.front.disconnect(closed.id);
@@ -338,7 +338,7 @@ fn a_wait_replaces_an_earlier_one_with_its_id() {
 fn a_stop_ends_the_waits_without_an_error() {
     let mut bench = Bench::new();
     let mut client = waiting(&mut bench, 1);
-    bench.front.step(FrontInput::Stop, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Stop);
     let notice = (0, "GoingAway { unanswered: [] }".to_owned());
     assert_eq!(client.take(&mut bench), [response(1, false), notice]);
     assert!(bench.front.is_drained());
@@ -352,7 +352,7 @@ fn only_a_wait_that_requires_a_leader_ends_without_one() {
     let mut client = waiting(&mut bench, 1);
     let mut flagged = wait_frame(2, LONG_MS);
     wire::require_leader(&mut flagged);
-    bench.front.received(client.id, &flagged, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &flagged);
     settle(&mut bench);
     bench.set_leader(0);
     pass(&mut bench, 2_900);
@@ -410,7 +410,7 @@ fn a_damaged_root_ends_the_waits() {
     let mut bench = Bench::new();
     let mut client = waiting(&mut bench, 1);
     bench.writer.begin().commit(b"damaged");
-    bench.front.step(FrontInput::Published, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Published);
     bench.turn();
     assert_eq!(client.take(&mut bench), [failure(1, Error::Corrupt)]);
 }

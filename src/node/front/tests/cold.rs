@@ -34,7 +34,9 @@ impl Bench {
         for range in &pages {
             assert!(file.load(range.start.offset(), range.bytes()));
         }
-        self.front.step(FrontInput::PagesLoaded(true), self.now_ns);
+        self.front
+            .at(self.now_ns)
+            .step(FrontInput::PagesLoaded(true));
         pages.iter().map(|range| range.len()).sum()
     }
 
@@ -161,7 +163,8 @@ fn probes_end_when_many_gets_have_found_their_pages_and_no_work_waits() {
 
     bench
         .front
-        .step(FrontInput::PagesLoaded(true), bench.now_ns);
+        .at(bench.now_ns)
+        .step(FrontInput::PagesLoaded(true));
     bench.load_all(|_| {});
     assert_eq!(client.take(&mut bench).len(), 1);
     assert!(probes_all(&bench), "a page was missing just now");
@@ -222,7 +225,7 @@ fn a_live_watch_waits_for_the_previous_pair() {
     bench.run_until_idle();
     bench.publish(&key(7), b"new");
     bench.later(limits::SAMPLE_MS);
-    bench.front.step(FrontInput::Published, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Published);
     bench.run_until_idle();
     assert!(client.events(&mut bench).is_empty());
     bench.load_all(|_| {});
@@ -249,7 +252,7 @@ fn a_read_goes_on_if_its_pages_cannot_be_loaded_or_do_not_stay() {
         for _ in 0..loads {
             assert_eq!(client.take(&mut bench), []);
             assert!(bench.begin_load().is_some());
-            bench.front.step(FrontInput::PagesLoaded(is_read), 0);
+            bench.front.at(0).step(FrontInput::PagesLoaded(is_read));
             bench.run_until_idle();
         }
         assert_eq!(client.take(&mut bench).len(), 1);
@@ -270,7 +273,7 @@ fn watches_go_on_if_their_pages_do_not_stay_and_do_not_spin_meanwhile() {
         }
         bench.publish(&key(7), b"new");
         bench.later(limits::SAMPLE_MS);
-        bench.front.step(FrontInput::Published, bench.now_ns);
+        bench.front.at(bench.now_ns).step(FrontInput::Published);
         if start > 0 {
             client.watch_all(&mut bench, start);
         }
@@ -283,7 +286,8 @@ fn watches_go_on_if_their_pages_do_not_stay_and_do_not_spin_meanwhile() {
             if bench.begin_load().is_some() {
                 bench
                     .front
-                    .step(FrontInput::PagesLoaded(true), bench.now_ns);
+                    .at(bench.now_ns)
+                    .step(FrontInput::PagesLoaded(true));
                 waited += 1;
             }
         }

@@ -69,7 +69,8 @@ fn deadlines_end_the_unfinished_and_not_the_idle() {
     let bytes = partial.raw.to_send().to_vec();
     bench
         .front
-        .received(partial.id, &bytes[..bytes.len() - 1], bench.now_ns);
+        .at(bench.now_ns)
+        .received(partial.id, &bytes[..bytes.len() - 1]);
     partial.take(&mut bench);
     bench.later(limits::PREAMBLE_DEADLINE_MS + 1_000);
     assert_eq!(bench.front.socket_action(silent.id), SocketAction::Close);

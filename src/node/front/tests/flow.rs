@@ -24,12 +24,12 @@ fn large_puts(bench: &mut Bench, count: usize) -> Vec<Client> {
 
 /// Passes in the client's next bytes as the runtime does, except the last `left` ones.
 fn read_socket(bench: &mut Bench, client: &mut Client, left: usize) {
-    let mut connection = bench.front.connection(client.id).unwrap();
+    let mut connection = bench.front.at(bench.now_ns).connection(client.id).unwrap();
     if connection.can_read() {
         let bytes = client.raw.to_send();
         let count = connection.input_capacity(1).min(64 * KIB);
         let count = count.min(bytes.len().saturating_sub(left));
-        connection.received(&bytes[..count], bench.now_ns);
+        connection.received(&bytes[..count]);
         client.raw.sent(count);
     }
 }
@@ -133,7 +133,7 @@ fn a_read_waits_for_memory_for_its_response_until_the_server_stops() {
             bench.front.clients.shared.budgets.used_mut().output_bytes -= 96 * MIB;
             assert!(bench.front.has_work());
         } else {
-            bench.front.step(FrontInput::Stop, bench.now_ns);
+            bench.front.at(bench.now_ns).step(FrontInput::Stop);
             bench.later(1);
         }
         bench.turn();
@@ -194,7 +194,7 @@ fn a_read_that_is_parked_again_after_its_barrier_keeps_its_time_limit() {
     client.send(&mut bench);
     let (get, mut bytes) = (Request::Range(RangeRequest::new(b"key", b"")), Vec::new());
     wire::encode_request_within(&get, 1, 500, &mut bytes).unwrap();
-    bench.front.received(client.id, &bytes, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &bytes);
     let token = bench.front.take_barrier().unwrap();
     bench.later(300);
     bench.end_barrier(token, true);

@@ -21,7 +21,7 @@ fn withdrawn(bench: &mut Bench) -> Vec<WaiterId> {
 pub(super) fn cancel(bench: &mut Bench, client: &Client, id: u64) {
     let mut frame = Vec::new();
     wire::encode_cancel(id, &mut frame);
-    bench.front.received(client.id, &frame, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &frame);
 }
 
 pub(super) fn refused(id: u64, error: Error) -> (u64, String) {
@@ -37,7 +37,7 @@ fn a_request_expires_when_its_client_stops_waiting() {
     let put = Request::Put(PutRequest::new(b"hasty", b""));
     let mut frame = Vec::new();
     wire::encode_request_within(&put, 2, 100, &mut frame).unwrap();
-    bench.front.received(client.id, &frame, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &frame);
     let batches = bench.batches();
     bench.later(90);
     assert!(client.take(&mut bench).is_empty());

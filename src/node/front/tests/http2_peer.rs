@@ -61,7 +61,7 @@ impl Peer {
     }
 
     pub fn http2(&mut self) -> Http2<'_> {
-        self.0.front.http2(self.1).unwrap()
+        self.0.front.at(self.0.now_ns).http2(self.1).unwrap()
     }
 
     pub fn open_calls(&self) -> usize {
@@ -71,11 +71,11 @@ impl Peer {
     /// Runs a turn in which these bytes arrive; returns the length of the output, which the client does not read.
     pub fn turn(&mut self, bytes: &[u8]) -> usize {
         let now_ns = self.0.now_ns;
-        self.0.front.begin_turn(now_ns);
-        self.http2().receive(bytes, now_ns);
+        self.0.front.at(now_ns).begin_turn();
+        self.http2().receive(bytes);
         while self.http2().next_event().is_some() {}
-        let unsent = self.http2().output(now_ns).len();
-        self.0.front.end_turn(now_ns, &mut Vec::new());
+        let unsent = self.http2().output().len();
+        self.0.front.at(now_ns).end_turn(&mut Vec::new());
         unsent
     }
 
@@ -87,12 +87,12 @@ impl Peer {
 
     /// Reads the frames of the next turns.
     pub fn read(&mut self) -> Vec<Frame> {
-        let (mut bytes, now_ns) = (Vec::new(), self.0.now_ns);
+        let mut bytes = Vec::new();
         for _ in 0..20 {
             self.turn(&[]);
-            let output = self.http2().output(now_ns).to_vec();
+            let output = self.http2().output().to_vec();
             if !output.is_empty() {
-                self.http2().sent(output.len(), now_ns);
+                self.http2().sent(output.len());
                 bytes.extend(output);
             }
         }

@@ -61,7 +61,7 @@ fn proxy(bench: Bench) -> Peer {
 impl Peer {
     fn publish(&mut self, key: &[u8], value: &[u8]) -> Vec<Frame> {
         self.0.publish(key, value);
-        self.0.front.step(FrontInput::Published, self.0.now_ns);
+        self.0.front.at(self.0.now_ns).step(FrontInput::Published);
         Vec::from_iter((0..10).flat_map(|_| self.read()))
     }
 }
@@ -216,7 +216,7 @@ fn a_stop_finishes_the_uploads_that_make_progress() {
     let mut peer = proxy(Bench::new());
     let (quick, slow) = (long_put(1), long_put(5));
     peer.send(&[quick[..2].concat(), long_put(3)[..2].concat()].concat());
-    peer.0.front.step(FrontInput::Stop, peer.0.now_ns);
+    peer.0.front.at(peer.0.now_ns).step(FrontInput::Stop);
     peer.read();
     peer.send(&[slow[..2].concat(), watch(7, b"k")].concat());
     assert_eq!(resets(&peer.read()), [(7, REFUSED_STREAM)]);

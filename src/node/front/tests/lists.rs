@@ -72,7 +72,9 @@ impl Bench {
                 lists: requests.lists,
                 ..LeaseResponses::default()
             };
-            self.front.step(FrontInput::Leases(responses), self.now_ns);
+            self.front
+                .at(self.now_ns)
+                .step(FrontInput::Leases(responses));
         }
         count
     }

@@ -158,7 +158,7 @@ fn an_unread_backup_or_transaction_ends_although_its_connection_lives() {
     });
     bench.front.call(id, 1, Method::Txn, &message, bench.now_ns);
     bench.front.call(id, 2, Method::Snapshot, &[], bench.now_ns);
-    bench.front.step(FrontInput::PurgeHeld, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::PurgeHeld);
     (0..1_000).for_each(|_| bench.turn());
     assert_eq!(bench.take_responses(id), 2);
     bench.later(limits::SNAPSHOT_HOLD_MS);

@@ -153,7 +153,7 @@ fn a_backup_has_format_5_only_from_cluster_version_8_on_and_only_on_request() {
             let id = bench.connect_http();
             bench.front.call(id, 1, Method::Snapshot, request, 0);
             assert_eq!(bench.front.take_purge_hold(), Some(true));
-            bench.front.step(FrontInput::PurgeHeld, 0);
+            bench.front.at(0).step(FrontInput::PurgeHeld);
             let (bytes, ended) = bench.take_long(id, |_| {});
             assert_eq!(ended, None);
             let first = messages(&bytes).remove(0);
@@ -182,7 +182,7 @@ fn a_native_client_learns_which_member_leads() {
         bench.set_leader(leader);
         let mut request = Vec::new();
         wire::encode_leader(1, &mut request);
-        bench.front.received(client.id, &request, 0);
+        bench.front.at(0).received(client.id, &request);
         assert_eq!(client.take(&mut bench), [(1, format!("Leader({leader})"))]);
     }
 }
@@ -224,7 +224,7 @@ fn the_leases_are_read_from_the_store_where_their_time_is_not_counted() {
         lists: lease_list_waiters(&mut bench),
         ..LeaseResponses::default()
     };
-    bench.front.step(FrontInput::Leases(responses), 0);
+    bench.front.at(0).step(FrontInput::Leases(responses));
     while bench.front.has_work() {
         bench.front.run_quantum(0);
         bench.front.take_changed();
@@ -255,7 +255,7 @@ fn requests_for_the_time_of_a_lease_do_not_travel_through_the_cluster() {
         times,
         ..LeaseResponses::default()
     };
-    bench.front.step(FrontInput::Leases(responses), 0);
+    bench.front.at(0).step(FrontInput::Leases(responses));
     let expected = LeaseTimeToLiveResponse {
         id: 1,
         ttl: 30,
@@ -311,7 +311,7 @@ fn the_status_shows_how_far_a_member_is_behind_in_applying_entries() {
         total_bytes: 0,
         commit_index: 5,
     };
-    bench.front.step(stats, 0);
+    bench.front.at(0).step(stats);
     for (applied, expected) in [(3, (5, 3)), (8, (8, 8))] {
         let mut meta = Meta::decode(bench.writer.user_data()).unwrap();
         meta.applied_index = applied;
@@ -378,7 +378,7 @@ fn a_member_that_is_behind_its_leader_has_no_grpc_clients() {
 
     let preface = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
     let next = bench.connect().id;
-    bench.front.received(next, preface, bench.now_ns);
+    bench.front.at(bench.now_ns).received(next, preface);
     assert_eq!(bench.front.socket_action(next), SocketAction::Close);
     bench.change_raft_status(|status| status.is_behind = false);
     bench.connect_http();

@@ -129,7 +129,7 @@ impl Bench {
     fn change_raft_status(&mut self, change: impl FnOnce(&mut RaftStatus)) {
         change(&mut self.raft_status);
         let input = FrontInput::RaftStatus(self.raft_status);
-        self.front.step(input, self.now_ns);
+        self.front.at(self.now_ns).step(input);
     }
 
     fn set_local_reads(&mut self, on: bool) {
@@ -160,26 +160,26 @@ impl Bench {
 
     fn connect(&mut self) -> Client {
         Client {
-            id: self.front.connect(None, self.now_ns).unwrap(),
+            id: self.front.at(self.now_ns).connect(None).unwrap(),
             raw: Connection::new(Options::default()),
         }
     }
 
     fn later(&mut self, ms: u64) {
         self.now_ns += ms * MS;
-        self.front.step(FrontInput::Tick, self.now_ns);
+        self.front.at(self.now_ns).step(FrontInput::Tick);
     }
 
     /// Runs a turn, but takes no messages for the replica.
     fn turn(&mut self) {
-        self.front.begin_turn(self.now_ns);
-        self.front.end_turn(self.now_ns, &mut self.outputs);
+        self.front.at(self.now_ns).begin_turn();
+        self.front.at(self.now_ns).end_turn(&mut self.outputs);
     }
 
     /// Passes in the replica's reply to a read barrier, and runs a turn.
     fn end_barrier(&mut self, token: u64, ok: bool) {
         let ready = FrontInput::ReadReady { token, ok };
-        self.front.step(ready, self.now_ns);
+        self.front.at(self.now_ns).step(ready);
         self.turn();
     }
 
@@ -221,7 +221,9 @@ impl Bench {
             response_bytes,
             ..Replies::default()
         };
-        self.front.step(FrontInput::Replies(replies), self.now_ns);
+        self.front
+            .at(self.now_ns)
+            .step(FrontInput::Replies(replies));
     }
 }
 
@@ -249,7 +251,7 @@ impl Client {
         if !scheduler.has_backlog() {
             scheduler.end_turn(false, bench.now_ns);
         }
-        bench.front.received(self.id, &bytes, bench.now_ns);
+        bench.front.at(bench.now_ns).received(self.id, &bytes);
         self.raw.sent(bytes.len());
     }
 
@@ -262,7 +264,7 @@ impl Client {
     ) -> Result<(), ConnectionError> {
         let mut bytes = bench.front.output(self.id);
         bytes.truncate(bytes_max);
-        bench.front.sent(self.id, bytes.len(), bench.now_ns);
+        bench.front.at(bench.now_ns).sent(self.id, bytes.len());
         let mut rest = &bytes[..];
         while !rest.is_empty() {
             let space = self.raw.space();
@@ -395,7 +397,7 @@ fn reads_that_come_together_are_answered_as_if_each_came_alone() {
     let mut bytes = client.raw.to_send().to_vec();
     client.raw.sent(bytes.len());
     *bytes.last_mut().unwrap() ^= 1;
-    bench.front.received(client.id, &bytes, 0);
+    bench.front.at(0).received(client.id, &bytes);
     let responses = client.take(&mut bench);
     assert_eq!(
         responses[..2],
@@ -605,7 +607,7 @@ fn a_stop_answers_what_waits_and_serves_nothing_new() {
     client.put(b"key", 1);
     client.send(&mut bench);
     let batches = bench.batches();
-    bench.front.step(FrontInput::Stop, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Stop);
     assert!(!bench.front.is_drained());
     client.put(b"key", 2);
     client.send(&mut bench);

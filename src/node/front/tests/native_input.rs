@@ -29,8 +29,8 @@ fn what_this_version_cannot_decode_is_refused_and_the_connection_stays_open() {
     for split in [0, 7, 30] {
         let bytes = frames.concat();
         let (first, rest) = bytes.split_at(split);
-        bench.front.received(client.id, first, bench.now_ns);
-        bench.front.received(client.id, rest, bench.now_ns);
+        bench.front.at(bench.now_ns).received(client.id, first);
+        bench.front.at(bench.now_ns).received(client.id, rest);
         client.get(b"key", 4);
         client.send(&mut bench);
         let unimplemented = format!("{:?}", Some(Error::Unimplemented));
@@ -59,7 +59,7 @@ fn bytes_that_no_rule_allows_are_answered_and_end_the_connection() {
     bytes.drain(good.len()..good.len() + wire::CLIENT_PREAMBLE_BYTES);
     // One valid put, an invalid one, and more bytes that are not processed.
     bytes.extend_from_slice(&good[wire::CLIENT_PREAMBLE_BYTES..]);
-    bench.front.received(client.id, &bytes, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &bytes);
     client.raw.sent(good.len());
     let batches = bench.batches();
     assert_eq!(Bench::waiters(&batches).len(), 1);
@@ -106,9 +106,9 @@ proptest! {
         };
         let serve = |pieces: Vec<Vec<u8>>| {
             let mut bench = Bench::new();
-            let id = bench.front.connect(None, 0).unwrap();
+            let id = bench.front.at(0).connect(None).unwrap();
             for piece in pieces {
-                bench.front.received(id, &piece, 0);
+                bench.front.at(0).received(id, &piece);
             }
             let batches = bench.batches();
             let bodies: Vec<Vec<u8>> = batches

@@ -28,7 +28,7 @@ impl Client {
         let mut frame = self.raw.to_send().to_vec();
         self.raw.sent(frame.len());
         wire::require_leader(&mut frame);
-        bench.front.received(self.id, &frame, bench.now_ns);
+        bench.front.at(bench.now_ns).received(self.id, &frame);
     }
 
     fn watch_flagged(&mut self, bench: &mut Bench, request: WatchRequest<'_>, stream: u64) {
@@ -53,13 +53,16 @@ fn only_the_negotiated_flag_is_accepted() {
     let (mut bench, _) = negotiated();
     let mut client = bench.connect();
     client.send(&mut bench);
-    bench.front.received(client.id, &ping(1, 1), bench.now_ns);
+    bench
+        .front
+        .at(bench.now_ns)
+        .received(client.id, &ping(1, 1));
     client.assert_replies(&mut bench, &[(1, "Unimplemented")]);
 
     let mut client = bench.connect();
     client.raw = Connection::negotiating(Options::default());
     let bytes = [client.raw.to_send(), &ping(1, 1), &ping(3, 2)].concat();
-    bench.front.received(client.id, &bytes, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &bytes);
     client.assert_replies(&mut bench, &[(1, "Ping"), (2, "Unimplemented")]);
 }
 
@@ -76,7 +79,7 @@ fn a_request_is_refused_after_an_election_timeout_without_a_leader() {
     client.send_flagged(&mut bench);
     // The first write may still take effect, so error 15 must not have its id.
     let cancel = frame(wire::Kind::Cancel.number(), 1, 1, b"");
-    bench.front.received(client.id, &cancel, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &cancel);
     client.assert_replies(&mut bench, &[(2, "NoLeader")]);
     bench.answer(&accepted);
     client.assert_replies(&mut bench, &[(1, "put")]);

@@ -45,7 +45,7 @@ impl Bench {
     /// Takes all pending pieces, and reports them as sent.
     fn pieces(&mut self, id: ConnectionId) -> Vec<(CallResponse, Vec<u8>)> {
         let responses = self.front.take_responses(id);
-        self.front.sent(id, responses.bytes.len(), self.now_ns);
+        self.front.at(self.now_ns).sent(id, responses.bytes.len());
         let pieces = responses.into_messages();
         pieces
             .map(|(response, bytes)| (response, bytes.to_vec()))
@@ -85,7 +85,8 @@ impl Bench {
                 }
                 between(self);
                 self.front
-                    .continue_response(id, response.stream, self.now_ns);
+                    .at(self.now_ns)
+                    .continue_response(id, response.stream);
             }
         }
         panic!("it never ends");
@@ -196,7 +197,7 @@ fn a_long_answer_stays_apart_from_others_while_it_finds_no_pair() {
             read.extend(bytes);
             is_complete = !response.more;
             if response.more {
-                bench.front.continue_response(id, 1, 0);
+                bench.front.at(0).continue_response(id, 1);
             }
         }
     }
@@ -306,7 +307,7 @@ fn a_cancelled_native_range_is_read_no_further() {
     reader.send(&mut bench);
     let mut cancel = Vec::new();
     wire::encode_cancel(1, &mut cancel);
-    bench.front.received(reader.id, &cancel, bench.now_ns);
+    bench.front.at(bench.now_ns).received(reader.id, &cancel);
     (0..2).for_each(|_| bench.front.run_quantum(0));
     let cancelled = format!("{:?}", Some(Error::Cancelled));
     assert_eq!(reader.take(&mut bench), [(1, cancelled)]);
@@ -396,7 +397,7 @@ fn long_answers_wait_for_a_client_that_takes_nothing() {
             assert_eq!(response.refused, None);
             left[response.stream as usize] += bytes.len();
             if response.more {
-                bench.front.continue_response(id, response.stream, 0);
+                bench.front.at(0).continue_response(id, response.stream);
             } else {
                 ended += 1;
             }
@@ -425,7 +426,7 @@ fn a_long_answer_goes_on_when_others_have_freed_memory() {
     bench.later(limits::DEADLINE_SCAN_MS);
     bench.turn();
     assert!(bench.front.has_responses(id));
-    bench.front.sent(id, unread.bytes.len(), bench.now_ns);
+    bench.front.at(bench.now_ns).sent(id, unread.bytes.len());
     assert_eq!(bench.take_long(id, |_| {}).1, None);
     assert!(bench.front.is_drained());
 }
@@ -442,7 +443,7 @@ fn who_gives_up_a_long_answer_is_charged_no_more() {
     assert!(!bench.front.is_drained());
     bench.front.end_call(id, 1);
     bench.front.end_call(id, 2);
-    bench.front.continue_response(id, 1, 0);
+    bench.front.at(0).continue_response(id, 1);
     bench.front.run_quantum(0);
     assert!(bench.pieces(id).is_empty());
     assert!(bench.front.is_drained());
@@ -480,7 +481,7 @@ fn begin_etcd_snapshot(bench: &mut Bench) -> ConnectionId {
     let id = bench.connect_http();
     bench.front.call(id, 1, Method::Snapshot, b"", 0);
     assert_eq!(bench.front.take_purge_hold(), Some(true));
-    bench.front.step(FrontInput::PurgeHeld, 0);
+    bench.front.at(0).step(FrontInput::PurgeHeld);
     bench.front.run_quantum(0);
     assert!(bench.pieces(id).is_empty(), "it takes several turns");
     id
@@ -531,7 +532,7 @@ fn a_snapshot_waits_until_the_purge_is_held_and_lets_it_go() {
     assert!(bench.pieces(id).is_empty());
     assert_eq!(bench.front.take_purge_hold(), Some(true));
     assert_eq!(bench.front.take_purge_hold(), None);
-    bench.front.step(FrontInput::PurgeHeld, 0);
+    bench.front.at(0).step(FrontInput::PurgeHeld);
     // The response does not contain later writes.
     let (bytes, ended) = bench.take_long(id, |bench| bench.publish_many(b'2'));
     assert_eq!(ended, None);
@@ -549,7 +550,7 @@ fn a_snapshot_waits_until_the_purge_is_held_and_lets_it_go() {
     assert_eq!(bench.front.take_purge_hold(), Some(true));
     bench.front.end_call(id, 2);
     assert_eq!(bench.front.take_purge_hold(), Some(false));
-    bench.front.step(FrontInput::PurgeHeld, 0);
+    bench.front.at(0).step(FrontInput::PurgeHeld);
     bench.front.run_quantum(0);
     assert!(bench.front.is_drained());
 }
@@ -615,7 +616,7 @@ fn bench_with_jobs() -> Bench {
 fn end_jobs(bench: &mut Bench, jobs: Vec<SliceJob>) {
     for job in jobs {
         let slice = job.run(&bench.front.reader, bench.now_ns);
-        bench.front.end_slice(slice, bench.now_ns);
+        bench.front.at(bench.now_ns).end_slice(slice);
     }
 }
 
@@ -647,7 +648,7 @@ fn the_job_of_a_cancelled_range_does_not_continue_another_with_the_same_number()
     let mut jobs = begin(&mut bench, &mut reader);
     let mut cancel = Vec::new();
     wire::encode_cancel(1, &mut cancel);
-    bench.front.received(reader.id, &cancel, bench.now_ns);
+    bench.front.at(bench.now_ns).received(reader.id, &cancel);
     (0..2).for_each(|_| bench.front.run_quantum(0));
     assert_eq!(reader.take(&mut bench).len(), 1);
 

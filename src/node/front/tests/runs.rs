@@ -72,7 +72,7 @@ fn each_get_of_a_run_is_cancelled_or_expires_alone() {
     for (id, timeout_ms) in (1..).zip([0, 0, 0, 100, 100, 100, 900]) {
         wire::encode_request_within(&get, id, timeout_ms, &mut frames).unwrap();
     }
-    bench.front.received(client.id, &frames, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &frames);
     for id in [2, 4] {
         cancel(&mut bench, &client, id);
     }

@@ -52,7 +52,7 @@ impl Bench {
             applied_ns: 5 * MS,
             response_bytes: 0,
         };
-        self.front.step(FrontInput::Replies(late), self.now_ns);
+        self.front.at(self.now_ns).step(FrontInput::Replies(late));
     }
 }
 
@@ -109,7 +109,13 @@ fn a_call_passes_the_lists_of_its_own_connection() {
     (1..=4).for_each(|stream| bench.call(id, stream, Method::Range, ALL));
     assert!(bench.front.clients.shared.scheduler.has_backlog());
     assert_eq!(
-        bench.front.connection(id).unwrap().allowance(0).left(),
+        bench
+            .front
+            .at(bench.now_ns)
+            .connection(id)
+            .unwrap()
+            .allowance()
+            .left(),
         limits::LIGHT_COST
     );
 }
@@ -134,7 +140,7 @@ fn an_event_passes_a_replay_which_shares_the_time_with_a_pipeline() {
     let mut quanta = [0; 2];
     for _ in 0..40 {
         bench.publish(b"new", b"value");
-        bench.front.step(FrontInput::Published, 0);
+        bench.front.at(0).step(FrontInput::Published);
         let served = bench.served(&mut bulk);
         assert_eq!(live.take(&mut bench).len(), 1);
         assert!(served[0] <= limits::QUANTUM, "{served:?}");

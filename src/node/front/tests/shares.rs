@@ -80,7 +80,7 @@ fn a_connection_in_the_middle_of_a_large_frame_is_closed_if_there_is_no_memory_f
     client.raw.request(&Request::Put(put), 1).unwrap();
     let bytes = client.raw.to_send().to_vec();
     for piece in bytes.chunks(INPUT_BYTES.reserved) {
-        bench.front.received(client.id, piece, bench.now_ns);
+        bench.front.at(bench.now_ns).received(client.id, piece);
     }
     assert!(bench.batches().is_empty());
     let responses = client.take(&mut bench);
@@ -128,7 +128,7 @@ fn a_client_that_reads_nothing_does_not_keep_the_list_of_leases() {
             }]),
             ..LeaseResponses::default()
         };
-        bench.front.step(FrontInput::Leases(responses), 0);
+        bench.front.at(0).step(FrontInput::Leases(responses));
         bench.front.run_quantum(0);
         bench.responses(id)
     };
@@ -164,9 +164,9 @@ fn lock_calls_that_are_given_up_count_until_their_keys_are_gone() {
 fn a_newcomer_takes_the_place_of_one_that_has_been_idle() {
     let address = |host: u8| Some(IpAddr::from([10, 0, 0, host]));
     let mut bench = Bench::new();
-    let one = bench.front.connect(address(1), 0).unwrap();
+    let one = bench.front.at(0).connect(address(1)).unwrap();
     let many: Vec<_> = (1..CONNECTIONS_PER_FRONT)
-        .map(|_| bench.front.connect(address(2), 1).unwrap())
+        .map(|_| bench.front.at(1).connect(address(2)).unwrap())
         .collect();
     bench.now_ns = 5;
     let over = |bench: &mut Bench| {
@@ -176,7 +176,7 @@ fn a_newcomer_takes_the_place_of_one_that_has_been_idle() {
     };
     assert_eq!(over(&mut bench), 0);
     for host in [3, 3, 2] {
-        assert!(bench.front.connect(address(host), 5).is_some());
+        assert!(bench.front.at(5).connect(address(host)).is_some());
     }
     assert_eq!(over(&mut bench), 3);
     assert_eq!(bench.front.socket_action(one), SocketAction::Open);
@@ -195,10 +195,10 @@ fn a_newcomer_takes_the_place_of_one_that_has_been_idle() {
     }
     let mut refused = 0;
     for _ in 0..500 {
-        refused += usize::from(bench.front.connect(address(2), 5).is_none());
+        refused += usize::from(bench.front.at(5).connect(address(2)).is_none());
     }
     assert!(refused > 0, "of its own it closes none that is in use");
-    assert!(bench.front.connect(address(4), 5).is_some());
+    assert!(bench.front.at(5).connect(address(4)).is_some());
 }
 
 /// Returns the key in the response to a `Leader` call.

@@ -67,9 +67,9 @@ impl Bench {
 
 by_id! {
     |connection| connection;
-    received(bytes: &[u8], now_ns: u64) -> ();
+    received(bytes: &[u8]) -> ();
     input_ended() -> ();
-    sent(count: usize, now_ns: u64) -> ();
+    sent(count: usize) -> ();
     can_read() -> bool;
     take_preamble() -> Vec<u8>;
     has_leader() -> bool;
@@ -84,7 +84,7 @@ by_id! {
     charge_input(grown: usize, shrunk: usize) -> bool;
     set_partial_since(since_ns: Option<u64>) -> ();
     can_accept_call() -> bool;
-    continue_response(stream: u64, now_ns: u64) -> ();
+    continue_response(stream: u64) -> ();
     end_call(stream: u64) -> ();
     take_responses() -> CallResponses;
     set_stalled(stream: u64, stalled: bool) -> ();
@@ -101,10 +101,10 @@ impl Front {
         message: &[u8],
         now_ns: u64,
     ) -> usize {
-        self.connection(id).map_or(0, |mut connection| {
+        self.at(now_ns).connection(id).map_or(0, |mut connection| {
             connection
                 .http()
-                .call(Credentials::Certificate, stream, method, message, now_ns)
+                .call(Credentials::Certificate, stream, method, message)
         })
     }
 
@@ -118,7 +118,7 @@ impl Front {
         peer: Option<IpAddr>,
         now_ns: u64,
     ) -> Option<ConnectionId> {
-        let id = self.connect(peer, now_ns)?;
+        let id = self.at(now_ns).connect(peer)?;
         self.connection(id)?.require_http1();
         Some(id)
     }
@@ -134,14 +134,14 @@ impl Front {
 
     /// Begins a turn and runs a quantum, even if the scheduler would first let responses leave.
     pub(super) fn run_quantum(&mut self, now_ns: u64) {
-        self.begin_turn(now_ns);
+        self.at(now_ns).begin_turn();
         if !self.deliver_and_run_quantum() {
             self.deliver_and_run_quantum();
         }
     }
 
     pub(super) fn deliver_events(&mut self, now_ns: u64) {
-        self.clients.shared.now_ns = now_ns;
+        self.at(now_ns);
         self.deliver_to_watches(limits::LONG_QUANTUM);
     }
 

@@ -4,7 +4,7 @@ use super::*;
 use quoin_protocol::wire::Features;
 
 fn stop(bench: &mut Bench) {
-    bench.front.step(FrontInput::Stop, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Stop);
 }
 
 /// Returns a client that has sent its preamble and read the server's.
@@ -18,7 +18,7 @@ fn greeted(bench: &mut Bench) -> Client {
 fn receive(bench: &mut Bench, client: &Client, encode: impl FnOnce(&mut Vec<u8>)) {
     let mut bytes = Vec::new();
     encode(&mut bytes);
-    bench.front.received(client.id, &bytes, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &bytes);
 }
 
 fn put_with_timeout(out: &mut Vec<u8>) {
@@ -136,7 +136,7 @@ fn negotiated_features_override_those_that_requests_imply() {
     assert_eq!(wire::decode_negotiate_reply(&reply), Ok(Features::LEADER));
     receive(&mut bench, &client, |out| wire::encode_leader(2, out));
     let sent = bench.front.output(client.id).len();
-    bench.front.sent(client.id, sent, bench.now_ns);
+    bench.front.at(bench.now_ns).sent(client.id, sent);
     stop(&mut bench);
     bench.later(limits::STOP_QUIET_MS);
     assert!(bench.front.output(client.id).is_empty());

@@ -101,7 +101,7 @@ fn revisions_share_responses_only_until_an_old_or_a_slow_watch_has_caught_up() {
     bench.front.set_stalled(slow, 1, true);
     for _ in 0..3000 {
         bench.publish(b"k", b"");
-        bench.front.step(FrontInput::Published, 0);
+        bench.front.at(0).step(FrontInput::Published);
         bench.turn();
     }
     bench.front.set_stalled(slow, 1, false);
@@ -154,7 +154,7 @@ fn a_pause_merges_no_revisions_of_a_quiet_watch_in_a_busy_store() {
     bench.front.set_stalled(http, 1, true);
     for n in 0..3000 {
         bench.publish(if n < 3 { b"k" } else { b"0" }, b"");
-        bench.front.step(FrontInput::Published, 0);
+        bench.front.at(0).step(FrontInput::Published);
         bench.turn();
     }
     bench.front.set_stalled(http, 1, false);

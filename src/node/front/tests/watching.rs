@@ -12,7 +12,7 @@ use quoin_state::limits;
 
 impl Bench {
     pub(super) fn deliver_events(&mut self) {
-        self.front.step(FrontInput::Published, self.now_ns);
+        self.front.at(self.now_ns).step(FrontInput::Published);
         for _ in 0..100 {
             self.front.deliver_events(self.now_ns);
         }
@@ -124,7 +124,7 @@ fn one_revision_at_a_time_is_timed_until_all_who_keep_up_are_told() {
     client.watch(&mut bench, b"key", 5);
     bench.later(10);
     bench.publish(b"key", b"1");
-    bench.front.step(FrontInput::Published, bench.now_ns);
+    bench.front.at(bench.now_ns).step(FrontInput::Published);
     assert_eq!(
         bench.front.take_delivered_since(),
         None,
@@ -424,7 +424,7 @@ fn a_broken_frame_ends_the_watches_of_its_connection() {
     let mut frame = Vec::new();
     wire::encode_watch(&WatchRequest::Progress, 5, &mut frame).unwrap();
     frame[0] ^= 1;
-    bench.front.received(client.id, &frame, bench.now_ns);
+    bench.front.at(bench.now_ns).received(client.id, &frame);
     assert_eq!(bench.front.take_watch_state(), None, "no watch is left");
 }
 

@@ -98,7 +98,7 @@ impl<'a> RequestInfo<'a> {
             Request::Compact(compact) if compact.physical => u64::MAX,
             _ => shared.request_limit_ns,
         };
-        deadline_ns(shared.now_ns, limit_ns, self.timeout_ms)
+        deadline_ns(shared.now_ns(), limit_ns, self.timeout_ms)
     }
 }
 
@@ -181,7 +181,7 @@ impl Waiter {
             outlives_call: false,
             no_space: false,
             is_withdrawn: false,
-            since_ns: client.shared.now_ns,
+            since_ns: client.shared.now_ns(),
             batch: 0,
             timeout_ms: info.timeout_ms,
             caller: info.caller.cloned(),
@@ -239,7 +239,7 @@ impl Waiter {
     #[inline]
     pub fn time_write(&self, outcome: &Outcome, replies: &Replies, shared: &mut Shared) {
         let key = (self.connection, self.request);
-        let now_ns = shared.now_ns.max(replies.applied_ns);
+        let now_ns = shared.now_ns().max(replies.applied_ns);
         let Some(timing) = shared.timings.after_wait(key, self.since_ns, now_ns) else {
             return;
         };

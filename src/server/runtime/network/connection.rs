@@ -67,6 +67,13 @@ impl ConnectionHandle {
         self.context.log_refusal(self.context.client(self.id), why);
     }
 
+    /// Tells the front the time, before an access that passes something in.
+    #[inline]
+    pub fn at(&self, now_ns: u64) -> &ConnectionHandle {
+        self.context.front_mut().at(now_ns);
+        self
+    }
+
     /// Accesses the connection in its front.
     pub fn with_front<R>(&self, access: impl FnOnce(&mut FrontConnection<'_>) -> R) -> R {
         let mut front = self.context.front_mut();
@@ -101,14 +108,16 @@ impl ConnectionHandle {
         now_ns: u64,
     ) -> usize {
         self.context.request_turn();
-        self.with_http(|http| http.call(by, number, method, message, now_ns))
+        self.at(now_ns)
+            .with_http(|http| http.call(by, number, method, message))
     }
 
     /// Requests the next chunk of a response.
     pub fn continue_response(&self, number: u64) {
         self.context.request_turn();
         let now_ns = self.now_ns();
-        self.with_http(|http| http.continue_response(number, now_ns));
+        self.at(now_ns)
+            .with_http(|http| http.continue_response(number));
     }
 
     /// Ends a call whose response is not needed any more.
@@ -121,14 +130,14 @@ impl ConnectionHandle {
     /// [`ConnectionHandle::release_bytes`] is called.
     pub fn client_reads(&self) {
         let now_ns = self.now_ns();
-        self.with_front(|front| front.sent(0, now_ns));
+        self.at(now_ns).with_front(|front| front.sent(0));
     }
 
     /// Records that `bytes` of responses have been sent or discarded.
     pub fn release_bytes(&self, bytes: usize) {
         if bytes > 0 {
             let now_ns = self.now_ns();
-            self.with_front(|front| front.sent(bytes, now_ns));
+            self.at(now_ns).with_front(|front| front.sent(bytes));
             // Responses that waited because of too many unsent bytes may be able to continue.
             self.context.request_turn_for_work();
         }

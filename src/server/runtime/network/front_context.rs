@@ -159,7 +159,7 @@ impl FrontContext {
     /// Begins the stop; the connections close when everything has been answered.
     pub fn stop(&self, now_ns: u64) {
         self.is_stopping.set(true);
-        self.front_mut().step(FrontInput::Stop, now_ns);
+        self.front_mut().at(now_ns).step(FrontInput::Stop);
     }
 
     /// Whether the server is stopping.
@@ -178,7 +178,7 @@ impl FrontContext {
         let now_ns = self.clock.now_ns();
         let mut front = self.front_mut();
         front.limit_connections(per_front);
-        let connected = front.connect(peer.map(|peer| peer.ip()), now_ns);
+        let connected = front.at(now_ns).connect(peer.map(|peer| peer.ip()));
         if let Some(mut connection) = connected.and_then(|id| front.connection(id)) {
             connection.set_address(peer);
             if transport.listener_kind.is_http_only() {

@@ -35,7 +35,9 @@ pub async fn serve(handle: ConnectionHandle, transport: Transport, preamble: Vec
         origins: Arc::clone(&context.access.origins),
     };
     context.front_mut().begin_http2(handle.id, settings);
-    handle.with_http2(|http2| http2.receive(&preamble, handle.now_ns()));
+    handle
+        .at(handle.now_ns())
+        .with_http2(|http2| http2.receive(&preamble));
     drop(preamble);
     context.request_turn();
     let mut connection = Http2Connection {
@@ -132,8 +134,8 @@ impl Http2Connection {
                 Poll::Ready(read) => result = read.map(|more| count += more),
             }
         }
-        let can_read_now = handle.with_http2(|http2| {
-            http2.receive(&scratch[..count], handle.now_ns());
+        let can_read_now = handle.at(handle.now_ns()).with_http2(|http2| {
+            http2.receive(&scratch[..count]);
             http2.can_read()
         });
         if count > 0 {
@@ -161,7 +163,9 @@ impl Http2Connection {
                     };
                     let mut page = Vec::new();
                     pb::put_bytes(&mut page, 2, text.as_bytes());
-                    handle.with_http2(|http2| http2.send_page(stream, &page, handle.now_ns()));
+                    handle
+                        .at(handle.now_ns())
+                        .with_http2(|http2| http2.send_page(stream, &page));
                 }
                 RouteEvent::Decompress(compressed, bytes_max) => {
                     self.decompress(compressed, bytes_max)
@@ -200,8 +204,8 @@ impl Http2Connection {
     /// Sends as much of the front's output as the socket accepts. The front encodes more only in the next poll.
     fn send(&mut self, cx: &mut Context<'_>) -> io::Result<()> {
         let (now_ns, transport) = (self.handle.now_ns(), &mut self.transport);
-        self.handle.with_http2(|http2| {
-            let output = http2.output(now_ns);
+        self.handle.at(now_ns).with_http2(|http2| {
+            let output = http2.output();
             let mut sent = 0;
             while sent < output.len() {
                 match transport.poll_write(cx, &output[sent..])? {
@@ -211,7 +215,7 @@ impl Http2Connection {
                 }
             }
             if transport.has_read() || sent > 0 {
-                http2.sent(sent, now_ns);
+                http2.sent(sent);
             }
             Ok(())
         })

@@ -63,7 +63,8 @@ impl NativeConnection<'_> {
                 Poll::Ready(Ok(count)) => {
                     let now_ns = context.clock.now_ns();
                     self.handle
-                        .with_front(|front| front.received(&scratch[..count], now_ns));
+                        .at(now_ns)
+                        .with_front(|front| front.received(&scratch[..count]));
                     context.request_turn();
                     // Reads that need no barrier are answered already. The other responses follow a turn, which wakes
                     // this task.

@@ -216,7 +216,7 @@ impl EventLoop {
             }
             WorkerInput::Slice(slice) => {
                 worker.borrow_mut().record_activity();
-                self.host.front().front_mut().end_slice(*slice, now_ns);
+                self.host.front().front_mut().at(now_ns).end_slice(*slice);
             }
             WorkerInput::Connection(accepted) => {
                 worker.borrow_mut().record_activity();
@@ -281,7 +281,7 @@ fn new_front(config: FrontConfig, tree: &TreeHandle, host: &WorkerHost) -> Front
         front.enable_audit();
     }
     for input in host.measurements() {
-        front.step(input, host.now_ns());
+        front.at(host.now_ns()).step(input);
     }
     front
 }

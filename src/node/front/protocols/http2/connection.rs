@@ -138,7 +138,7 @@ impl Http2Connections {
             list_bytes_max: limits::HEADER_BYTES_MAX,
         };
         let state = State {
-            pings: Pings::new(settings.keepalive, client.shared.now_ns),
+            pings: Pings::new(settings.keepalive, client.shared.now_ns()),
             settings,
             streams_max,
             stage: Stage::Serving,
@@ -200,13 +200,13 @@ impl Http2Connections {
 
 impl Http2<'_> {
     pub(super) fn now_ns(&self) -> u64 {
-        self.front.client.shared.now_ns
+        self.front.client.shared.now_ns()
     }
 
-    /// Records the time, and lends the session a buffer for its output. An idle connection has none.
-    pub(super) fn begin(&mut self, now_ns: u64) {
+    /// Lends the session a buffer for its output. An idle connection has none.
+    pub(super) fn begin(&mut self) {
+        let now_ns = self.now_ns();
         let shared = &mut *self.front.client.shared;
-        shared.now_ns = now_ns;
         let output = self.state.session.output_mut();
         if output.capacity() == 0 {
             *output = shared.buffer();

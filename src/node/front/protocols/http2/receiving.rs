@@ -18,8 +18,9 @@ const OTHER_BYTES_PER_COST: usize = 256;
 
 impl Http2<'_> {
     /// Processes the `bytes` that were received, if any, and continues what has waited.
-    pub fn receive(&mut self, bytes: &[u8], now_ns: u64) {
-        self.begin(now_ns);
+    pub fn receive(&mut self, bytes: &[u8]) {
+        let now_ns = self.now_ns();
+        self.begin();
         self.deliver_responses();
         if !bytes.is_empty() {
             self.state.pings.hear(now_ns);
@@ -70,7 +71,7 @@ impl Http2<'_> {
     /// that has arrived behind them would not be found.
     fn decode_and_serve(&mut self, mut new: &[u8], mut has_frames: bool) {
         let now_ns = self.now_ns();
-        let mut allowance = self.front.allowance(now_ns);
+        let mut allowance = self.front.allowance();
         let mut kept = std::mem::take(&mut self.state.kept.bytes);
         let mut old = &kept[..];
         while !allowance.is_used() {

@@ -13,8 +13,8 @@ use quoin_state::limits;
 impl Http2<'_> {
     /// Encodes what may be sent now, and returns the bytes for the socket. They begin with those that it has not
     /// accepted yet.
-    pub fn output(&mut self, now_ns: u64) -> &[u8] {
-        self.begin(now_ns);
+    pub fn output(&mut self) -> &[u8] {
+        self.begin();
         self.deliver_responses();
         self.open_windows();
         for _ in 0..limits::ENDED_CALLS_PER_TURN {
@@ -36,9 +36,9 @@ impl Http2<'_> {
 
     /// Records that the socket has accepted `count` bytes of [`Http2::output`]. A `count` of 0 records only that the
     /// client still reads, so that it does not count as stalled.
-    pub fn sent(&mut self, count: usize, now_ns: u64) {
+    pub fn sent(&mut self, count: usize) {
         self.state.sent_bytes += count;
-        self.front.sent(0, now_ns);
+        self.front.sent(0);
         self.report_output();
     }
 
@@ -197,7 +197,6 @@ impl Http2<'_> {
 
     /// Acts on what a stream has left to send: ends it, asks for more of its response, or pauses its watches.
     pub(super) fn review_output(&mut self, id: StreamId) {
-        let now_ns = self.now_ns();
         let Some(stream) = self.state.streams.get_mut(&id) else {
             return;
         };
@@ -211,7 +210,7 @@ impl Http2<'_> {
             }
             Kind::Call(call) => {
                 if is_sent && std::mem::take(&mut call.needs_chunk) {
-                    self.front.http().continue_response(id.0.into(), now_ns);
+                    self.front.http().continue_response(id.0.into());
                 }
                 call.method().is_subscription().then_some(id.0.into())
             }

@@ -23,9 +23,9 @@ impl Http2<'_> {
 
     /// Like [`FrontConnection::allowance`](crate::FrontConnection::allowance), for the requests to the routes. If the
     /// connection has waited for a quantum, they get only half of it, so that they cannot starve its gRPC calls.
-    pub fn route_allowance(&mut self, now_ns: u64) -> Allowance {
+    pub fn route_allowance(&mut self) -> Allowance {
+        let now_ns = self.now_ns();
         let client = &mut self.front.client;
-        client.shared.now_ns = now_ns;
         let scheduler = &client.shared.scheduler;
         client
             .connection
@@ -117,15 +117,11 @@ impl Http2<'_> {
 
     /// Answers [`RouteEvent::Page`] with the fields of the response. The page passes through the front, so that it is
     /// counted like any response.
-    pub fn send_page(&mut self, id: StreamId, page: &[u8], now_ns: u64) {
+    pub fn send_page(&mut self, id: StreamId, page: &[u8]) {
         if let Some(call) = self.state.streams.get(&id).and_then(Stream::call) {
-            self.front.http().call(
-                call.token.credentials(),
-                id.0.into(),
-                call.method(),
-                page,
-                now_ns,
-            );
+            self.front
+                .http()
+                .call(call.token.credentials(), id.0.into(), call.method(), page);
         }
     }
 }

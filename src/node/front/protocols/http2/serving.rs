@@ -161,7 +161,7 @@ impl Http2<'_> {
         let message = decompressed.unwrap_or(incoming.message().expect("it is complete").bytes);
         let (method, number) = (call.method(), id.0.into());
         self.state.started[Lane::of(method) as usize] += usize::from(call.phase == Phase::Opened);
-        (call.phase, call.active_ns) = (Phase::Started, client.shared.now_ns);
+        (call.phase, call.active_ns) = (Phase::Started, client.shared.now_ns());
         call.unanswered += usize::from(method.has_response_per_message());
         client.record_message(&mut call.timed, number, message);
         let counters = &client.shared.call_counters;

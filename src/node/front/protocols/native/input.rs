@@ -51,8 +51,7 @@ impl NextFrame {
 
 impl FrontConnection<'_> {
     /// Processes bytes received from the client.
-    pub fn received(&mut self, bytes: &[u8], now_ns: u64) {
-        self.client.shared.now_ns = now_ns;
+    pub fn received(&mut self, bytes: &[u8]) {
         // Every native reply has a revision in its header, even a refusal that reads no root. So the header is brought
         // up to date before any frame is served.
         self.client.shared.refresh_header(self.reader);
@@ -192,7 +191,7 @@ impl FrontConnection<'_> {
         if used > 0 {
             input.drain(..used);
             client.release_input(used);
-            client.connection.begin_frame(client.shared.now_ns);
+            client.connection.begin_frame(client.shared.now_ns());
         }
         client.connection.input.put_back(input);
     }
@@ -212,8 +211,8 @@ impl FrontConnection<'_> {
     /// number of bytes used.
     fn serve_frames(&mut self, bytes: &[u8]) -> usize {
         let mut decoder = self.decoder();
-        let mut turn = TurnContext::new(self.reader, self.client.shared.now_ns);
-        let mut allowance = self.allowance(self.client.shared.now_ns);
+        let mut turn = TurnContext::new(self.reader, self.client.shared.now_ns());
+        let mut allowance = self.allowance();
         turn.cost_max = allowance.left();
         let mut used = 0;
         while self.client.connection.phase() == Phase::Serving && used < bytes.len() {

@@ -101,7 +101,7 @@ impl ClaimWaits {
         let prefix_bytes = request.prefixes.items.len() + request.prefixes.marks.len();
         let bytes = limits::CLAIM_WAIT_BYTES + PREFIX_COPIES * prefix_bytes;
         client.charge_long_call(bytes)?;
-        let now_ns = client.shared.now_ns;
+        let now_ns = client.shared.now_ns();
         let queue = match joined {
             Some(queue) => queue,
             None => self

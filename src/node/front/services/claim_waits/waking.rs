@@ -39,7 +39,7 @@ impl ClaimWaits {
             self.reviewed = None;
             return watches.drop_queue_events();
         }
-        let mut turn = TurnContext::new(reader, clients.shared.now_ns);
+        let mut turn = TurnContext::new(reader, clients.shared.now_ns());
         turn.cost_max = limits::QUANTUM;
         match self.observe_root(&mut clients.shared, &mut turn) {
             Ok(revision) => Waking {
@@ -77,7 +77,7 @@ impl Waking<'_> {
             }
         }
         // Each round does one step of each kind, so that a flood of events delays no deadline.
-        let now_ns = self.clients.shared.now_ns;
+        let now_ns = self.clients.shared.now_ns();
         while !self.turn.is_over() && self.waits.has_work(self.watches, now_ns) {
             self.turn.cost += 1;
             if let Some((queue, event)) = self.watches.next_queue_event() {
@@ -146,7 +146,7 @@ impl Waking<'_> {
 
     /// Wakes further waiters if an item that was created up to the revision `created_by` is still unclaimed.
     fn recheck(&mut self, id: QueueId, created_by: i64) {
-        let now_ns = self.clients.shared.now_ns;
+        let now_ns = self.clients.shared.now_ns();
         let queue = self.waits.queues.queue(id).expect("it has a recheck");
         let is_watched = queue.ensure_watched(id, self.watches, self.revision, now_ns);
         let prefixes = Rc::clone(&queue.prefixes);
@@ -190,7 +190,7 @@ impl Waking<'_> {
     /// Plans to look for the items of this root again, once their consumers have had time to claim them.
     fn plan_recheck(&mut self, queue: QueueId) {
         let recheck = Recheck {
-            at_ns: self.clients.shared.now_ns + limits::CLAIM_RECHECK_MS * NS_PER_MS,
+            at_ns: self.clients.shared.now_ns() + limits::CLAIM_RECHECK_MS * NS_PER_MS,
             revision: self.revision,
         };
         self.waits.queues.plan_recheck(queue, recheck);

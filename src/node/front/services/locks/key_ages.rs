@@ -308,7 +308,7 @@ impl KeyAges {
             return;
         }
         let mut context = SearchContext {
-            turn: TurnContext::new(reader, shared.now_ns),
+            turn: TurnContext::new(reader, shared.now_ns()),
             workflows,
             shared,
             revisions,
@@ -381,7 +381,7 @@ impl KeyAges {
             .revisions
             .replace(read_before, known.reading_revision());
         known.queued = waits;
-        known.used_ns = context.shared.now_ns;
+        known.used_ns = context.shared.now_ns();
         // Few keys are not worth keeping: reading them again takes only a part of a slice.
         if waits || known.keys.len() > limits::SLICE_ENTRIES / 8 {
             self.prefixes.insert(prefix, known);

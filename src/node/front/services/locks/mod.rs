@@ -252,7 +252,7 @@ impl Locks {
             unreachable!("it was written here");
         };
         let by_age = range.sort_target == api::SortTarget::Create;
-        let mut turn = TurnContext::new(reader, clients.shared.now_ns);
+        let mut turn = TurnContext::new(reader, clients.shared.now_ns());
         let lock_workflow = self.workflows.get(id)?;
         let request = Request::Range(range.clone());
         if let Err(event) = check(lock_workflow, &request, clients, &mut turn) {
@@ -285,7 +285,7 @@ impl Locks {
         revision: i64,
         context: &mut LockContext<'_>,
     ) -> Result<(), api::Error> {
-        let mut turn = TurnContext::new(context.reader, context.clients.shared.now_ns);
+        let mut turn = TurnContext::new(context.reader, context.clients.shared.now_ns());
         let read = turn.view().and_then(|view| {
             let latest = key.as_ref().map(|key| view.latest(key)).transpose()?;
             let created = latest.flatten().map(|latest| latest.create_revision);
@@ -417,14 +417,14 @@ fn send_store_op(
     let kind = encode_body(&request, &mut body)?;
     let operation = Operation::Store(StoreCall::from(request.clone()));
     (context.admit)(&operation)?;
-    let turn = &mut TurnContext::new(context.reader, context.clients.shared.now_ns);
+    let turn = &mut TurnContext::new(context.reader, context.clients.shared.now_ns());
     let authorization = check(lock_workflow, &request, context.clients, turn)?;
     let shared = &context.clients.shared;
     let caller = lock_workflow.caller.as_ref();
     let user = caller.and_then(|caller| caller.user()).unwrap_or_default();
     let access = &shared.access;
     let address = lock_workflow.address;
-    let now_ns = shared.now_ns;
+    let now_ns = shared.now_ns();
     let auth_context = if lock_workflow.is_deleting_key() {
         Some(access.own_auth_context(&user, address, now_ns))
     } else {
@@ -450,7 +450,7 @@ fn send_store_op(
         no_space: !fits,
         ..waiter_for(id, lock_workflow, body.len(), now_ns)
     };
-    let deadline_ns = shared.now_ns + shared.request_limit_ns;
+    let deadline_ns = shared.now_ns() + shared.request_limit_ns;
     let held = lock_workflow.bytes;
     let waiter = context
         .pending

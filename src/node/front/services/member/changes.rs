@@ -38,7 +38,7 @@ impl MemberChanges {
         if matches!(request, MemberRequest::Add { .. }) {
             waiter.body = ADDITION.to_vec();
         }
-        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+        let deadline_ns = client.shared.now_ns() + client.shared.request_limit_ns;
         let waiter = pending.add(client, waiter, deadline_ns)?;
         self.unsent.push_back((waiter, request.clone()));
         Ok(())

@@ -59,7 +59,7 @@ impl Cluster {
         let needs_barrier = !pending.has_local_reads()
             && (is_linearizable || !self.member.is_bootstrapped(turn.reader));
         if needs_barrier {
-            let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+            let deadline_ns = client.shared.now_ns() + client.shared.request_limit_ns;
             pending.await_barrier(client, info, Work::ListMembers, Vec::new(), deadline_ns)?;
         } else {
             self.list_members(client, info.number, turn);
@@ -133,7 +133,7 @@ impl Cluster {
 
     /// Records a change of Raft's status, and sends gRPC clients away if this member has fallen behind.
     pub fn set_raft_status(&mut self, status: RaftStatus, clients: &mut Clients) {
-        self.member.set_raft_status(status, clients.shared.now_ns);
+        self.member.set_raft_status(status, clients.shared.now_ns());
         self.leader_transfers.notify(clients, status.leader);
         clients.for_each(|client| {
             self.member.close_if_behind(client);

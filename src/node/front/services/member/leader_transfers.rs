@@ -55,7 +55,7 @@ impl LeaderTransfers {
             connection: client.id,
             stream,
             target,
-            deadline_ns: client.shared.now_ns + client.shared.request_limit_ns,
+            deadline_ns: client.shared.now_ns() + client.shared.request_limit_ns,
         });
     }
 
@@ -66,7 +66,7 @@ impl LeaderTransfers {
 
     /// Answers the calls that have waited for this leader, and those whose time is up.
     pub fn notify(&mut self, clients: &mut Clients, leader: u64) {
-        let now_ns = clients.shared.now_ns;
+        let now_ns = clients.shared.now_ns();
         self.calls.retain(|call| {
             let has_moved = call.target == leader;
             let is_over = has_moved || now_ns >= call.deadline_ns;

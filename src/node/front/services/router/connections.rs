@@ -89,7 +89,7 @@ impl Router {
         client.end_waiting();
         self.end_claim_waits(client);
         self.watches.close_all(client.connection);
-        client.connection.close(client.shared.now_ns);
+        client.connection.close(client.shared.now_ns());
     }
 
     /// Ends everything that belongs to a closed connection.

@@ -12,7 +12,7 @@ use quoin_storage::tree::Reader;
 impl Router {
     /// Passes on a message. The front itself handles those that concern no service.
     pub fn step(&mut self, input: FrontInput, clients: &mut Clients, reader: &Reader) {
-        let (now_ns, pending) = (clients.shared.now_ns, &mut self.pending);
+        let (now_ns, pending) = (clients.shared.now_ns(), &mut self.pending);
         match input {
             FrontInput::Replies(mut received) => {
                 let workflows = self.locks.workflows();

@@ -40,7 +40,7 @@ impl Router {
         message: &[u8],
     ) {
         let (work, body) = (Work::Call(method), message.to_vec());
-        let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+        let deadline_ns = client.shared.now_ns() + client.shared.request_limit_ns;
         match self
             .pending
             .await_barrier(client, info, work, body, deadline_ns)
@@ -77,7 +77,7 @@ impl Router {
                     Reason::Barrier,
                     Work::Frames(bytes),
                     Vec::new(),
-                    client.shared.now_ns,
+                    client.shared.now_ns(),
                 );
             }
             // The frames cannot wait, so they are served as if the barrier had failed.

@@ -29,7 +29,7 @@ impl Router {
             || self.cluster.has_work()
             || self.locks.has_work()
             || self.watches.has_work()
-            || self.claim_waits.has_work(&self.watches, shared.now_ns)
+            || self.claim_waits.has_work(&self.watches, shared.now_ns())
             || self.pending.parking().has_work(shared)
     }
 
@@ -40,7 +40,7 @@ impl Router {
         let streams = self.store.streams();
         streams
             .jobs()
-            .review(self.watches.are_awake(), clients.shared.now_ns);
+            .review(self.watches.are_awake(), clients.shared.now_ns());
         self.locks.search(clients, streams.revisions(), reader);
     }
 
@@ -49,7 +49,7 @@ impl Router {
         self.pending.end_waits(clients);
         let shared = &clients.shared;
         self.pending
-            .review_open_batch(shared.has_others, shared.now_ns);
+            .review_open_batch(shared.has_others, shared.now_ns());
     }
 
     /// Counts a turn for the watches, before their events are delivered.
@@ -119,7 +119,7 @@ impl Router {
                     .deliver(laggard_cost, clients, workflows, reader);
             self.run_locks(clients, admit, reader);
         }
-        let now_ns = clients.shared.now_ns;
+        let now_ns = clients.shared.now_ns();
         if has_events || self.claim_waits.has_work(&self.watches, now_ns) {
             self.claim_waits.run(clients, &mut self.watches, reader);
         }
@@ -127,7 +127,7 @@ impl Router {
 
     /// Opens or closes the throttle for watches that are far behind. Returns when the next turn must look at it again.
     pub fn review_throttle(&mut self, shared: &mut Shared) -> Option<u64> {
-        let now_ns = shared.now_ns;
+        let now_ns = shared.now_ns();
         let are_far_behind = self.watches.matcher().are_far_behind();
         self.pending.review_throttle(are_far_behind, now_ns);
         let waits = self.pending.parking().waits_for_watches();
@@ -139,14 +139,14 @@ impl Router {
     /// Runs the services' timers, and answers the requests whose deadline has passed.
     pub fn tick(&mut self, clients: &mut Clients, reader: &Reader) {
         self.watches.tick(clients, self.locks.workflows());
-        self.store.tick(reader, clients.shared.now_ns);
+        self.store.tick(reader, clients.shared.now_ns());
         replies::expire(&mut self.pending, self.locks.workflows(), clients);
     }
 
     /// Like [`Router::tick`], for the work that is needed less often.
     pub fn scan(&mut self, clients: &mut Clients, reader: &Reader) {
         self.pending.drop_abandoned();
-        self.locks.tick(clients.shared.now_ns);
+        self.locks.tick(clients.shared.now_ns());
         self.cluster.review(clients, &mut self.pending, reader);
     }
 

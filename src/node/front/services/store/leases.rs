@@ -152,7 +152,7 @@ impl LeaseCalls {
         reader: &Reader,
     ) {
         let number = waiter.request;
-        let turn = &mut TurnContext::new(reader, client.shared.now_ns);
+        let turn = &mut TurnContext::new(reader, client.shared.now_ns());
         let call = Call::of(&Request::Leases);
         let authorization = client.check_or_deny(number, waiter.caller.as_ref(), call, turn);
         if authorization.is_some() {
@@ -183,7 +183,7 @@ fn answer_time_to_live(
     };
     let call = ReadCall::after_wait(client, waiter, false);
     let budget = call.budget.min(limits::TXN_RESPONSE_BYTES_MAX);
-    let mut turn = TurnContext::new(reader, client.shared.now_ns);
+    let mut turn = TurnContext::new(reader, client.shared.now_ns());
     let Some(authorization) = client.check_or_deny(number, caller, Call::of(asked), &mut turn)
     else {
         return Ok(());

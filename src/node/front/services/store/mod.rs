@@ -137,7 +137,7 @@ impl Store {
             let waiter = call.waiter(client, parked.body.len());
             let deadline_ns = call
                 .deadline_ns()
-                .min(client.shared.now_ns + client.shared.request_limit_ns);
+                .min(client.shared.now_ns() + client.shared.request_limit_ns);
             return self
                 .leases
                 .queue(client, pending, waiter, request, deadline_ns);

@@ -25,7 +25,7 @@ pub fn submit_command(
         outlives_call: *command == SessionCommand::Close,
         ..Waiter::new(client, info)
     };
-    let deadline_ns = client.shared.now_ns + client.shared.request_limit_ns;
+    let deadline_ns = client.shared.now_ns() + client.shared.request_limit_ns;
     let waiter = pending.add(client, waiter, deadline_ns)?;
     pending.queue_session_command(waiter, &info.envelope, command);
     Ok(())

@@ -88,7 +88,7 @@ impl Writes {
             }
             _ => CommandKind::from_wire(wire::request_kind(request)).expect("a write"),
         };
-        let now_ns = client.shared.now_ns;
+        let now_ns = client.shared.now_ns();
         let deadline_ns = info.deadline_ns(request, client.shared);
         let mut waiter = Waiter::new(client, info);
         match self.quota.charge(request, info.bytes, turn.reader, now_ns) {
@@ -189,7 +189,7 @@ fn check_command_size(info: &RequestInfo<'_>, request: &Request<'_>) -> Result<(
 /// while its entry is written to the log.
 #[inline]
 fn prefetch_pages(client: &mut Client<'_>, request: &Request<'_>, turn: &mut TurnContext<'_>) {
-    let now_ns = client.shared.now_ns;
+    let now_ns = client.shared.now_ns();
     let loading = &mut client.shared.loading;
     let visits = loading.prefetch(turn.reader, now_ns, |view| probes::request(view, request));
     turn.charge_entries(visits);

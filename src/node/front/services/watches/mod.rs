@@ -385,7 +385,7 @@ impl FrontWatches {
             None => self.open_stream(client.connection, owner, caller, permitted_at)?,
         };
         self.matcher
-            .create(stream, create, revision, client.shared.now_ns)
+            .create(stream, create, revision, client.shared.now_ns())
     }
 
     /// Records who creates another watch on a stream. All its watches need this caller's permissions.

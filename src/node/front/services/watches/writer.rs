@@ -45,7 +45,7 @@ impl FrontWatches {
                 self.wake(&mut client);
             }
         }
-        let snapshot = reader.pin_in_place(clients.shared.now_ns);
+        let snapshot = reader.pin_in_place(clients.shared.now_ns());
         let horizon = match self.review_root(&snapshot, clients, lock_workflows) {
             Ok(Some(horizon)) => horizon,
             Ok(None) => {
@@ -103,7 +103,7 @@ impl FrontWatches {
 
     /// Runs the timers of the watches.
     pub fn tick(&mut self, clients: &mut Clients, lock_workflows: &mut LockWorkflows) {
-        let now_ns = clients.shared.now_ns;
+        let now_ns = clients.shared.now_ns();
         if self.starved && !clients.shared.budgets.is_full_for_watches() {
             self.starved = false;
             self.matcher.wake_all();
@@ -364,16 +364,15 @@ impl WatchSink<WatchOwner> for WatchWriter<'_> {
         // The watches look for their pages again after every load, and count their waits themselves. So no `PageWait`
         // has to be kept between calls.
         let wait = &mut PageWait::default();
-        let loading = &mut shared.loading;
-        let outcome =
-            loading.request_missing_pages(wait, reader, shared.now_ns, |view| match read {
-                NextRead::History {
-                    from,
-                    events,
-                    bytes,
-                } => probes::history(view, Revision::first(from), events, bytes),
-                NextRead::Events(list) => list().into_iter().for_each(|at| drop(view.event(at))),
-            });
+        let (now_ns, loading) = (shared.now_ns(), &mut shared.loading);
+        let outcome = loading.request_missing_pages(wait, reader, now_ns, |view| match read {
+            NextRead::History {
+                from,
+                events,
+                bytes,
+            } => probes::history(view, Revision::first(from), events, bytes),
+            NextRead::Events(list) => list().into_iter().for_each(|at| drop(view.event(at))),
+        });
         if outcome.must_wait {
             Pages::Loading
         } else {

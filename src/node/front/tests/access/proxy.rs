@@ -43,7 +43,7 @@ fn permission(kind: i32) -> Permission {
 /// Connects a proxy whose stream has the user `app`.
 fn connect_proxy(bench: &mut Bench) -> ConnectionId {
     let id = bench.connect_http();
-    let mut connection = bench.front.connection(id).unwrap();
+    let mut connection = bench.front.at(bench.now_ns).connection(id).unwrap();
     connection.set_common_name("app");
     let streams = &mut connection.client.connection.watches;
     streams.libraries.insert(STREAM, ClientLibrary::Proxy);
@@ -155,6 +155,6 @@ fn a_denied_watch_of_a_proxy_is_created_and_then_compacted() {
     assert_eq!(watch(&mut bench, id, b"not"), [[2, 1, 0, 0], [2, 0, 1, 2]]);
     bench.publish(b"not", b"secret");
     bench.publish(b"own", b"value");
-    bench.front.step(FrontInput::Published, 0);
+    bench.front.at(0).step(FrontInput::Published);
     assert_eq!(responses(&mut bench, id), [[1, 0, 0, 0]]);
 }

@@ -111,7 +111,7 @@ fn try_reserve(parked: &Parked, waiter: &mut Waiter, clients: &mut Clients) -> b
     } else {
         least
     };
-    let waited_ns = client.shared.now_ns.saturating_sub(parked.since_ns);
+    let waited_ns = client.shared.now_ns().saturating_sub(parked.since_ns);
     let needed = if waited_ns < CLAIM_NS { wanted } else { least };
     let bytes = wanted.min(client.reservable_bytes());
     if bytes < needed || is_read && client.has_reserved_much() {

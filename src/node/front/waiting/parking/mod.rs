@@ -102,8 +102,8 @@ impl Parking {
             || self.has_loaded_pages(&shared.loading)
             || self.reads_for_memory.has_work(&shared.budgets)
             || self.commands_for_memory.has_work(&shared.budgets)
-            || self.has_waited_for_watches(shared.now_ns)
-            || self.is_command_due(shared.now_ns)
+            || self.has_waited_for_watches(shared.now_ns())
+            || self.is_command_due(shared.now_ns())
     }
 
     #[inline]
@@ -145,7 +145,7 @@ impl Parking {
             // and it must not overtake them.
             self.queue_command(command);
         }
-        while self.has_waited_for_watches(clients.shared.now_ns)
+        while self.has_waited_for_watches(clients.shared.now_ns())
             && let Some(command) = self.for_watches.pop()
         {
             self.at_throttle.push(command.connection, command);

@@ -61,7 +61,7 @@ impl Throttle {
     /// Counts a client's new write; returns the first reason for which it may have to wait.
     #[inline]
     pub fn review_write(&mut self, client: &mut Client<'_>, bytes: usize) -> Option<Reason> {
-        let now_ns = client.shared.now_ns;
+        let now_ns = client.shared.now_ns();
         let connection = &mut *client.connection;
         let pipelines = connection.in_flight.is_pipeline();
         if pipelines {

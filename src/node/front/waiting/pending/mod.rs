@@ -512,7 +512,7 @@ impl Pending {
         deadline_ns: u64,
     ) -> Result<WaiterId, api::Error> {
         let id = self.add(client, Waiter::new(client, info), deadline_ns)?;
-        self.park(id, Reason::Barrier, work, body, client.shared.now_ns);
+        self.park(id, Reason::Barrier, work, body, client.shared.now_ns());
         Ok(id)
     }
 
@@ -537,7 +537,7 @@ impl Pending {
     /// Ends the waits that can end, and adds the commands among them to the batch.
     pub fn end_waits(&mut self, clients: &mut Clients) {
         self.parking.end_waits(&mut self.waiters, clients);
-        while let Some(parked) = self.parking.next_command(clients.shared.now_ns) {
+        while let Some(parked) = self.parking.next_command(clients.shared.now_ns()) {
             let Work::Command(command) = &parked.work else {
                 unreachable!("only commands wait at the throttle");
             };

@@ -88,7 +88,8 @@ impl Http1Connection {
         // There is only one request at a time, so it never waits for an allowance.
         let mut allowance = self
             .handle
-            .with_front(|front| front.allowance(self.handle.now_ns()));
+            .at(self.handle.now_ns())
+            .with_front(|front| front.allowance());
         allowance.charge(self.exchange.take_cost());
         self.handle.with_front(|front| front.settle(allowance));
         let report = self.exchange.take_report();

@@ -123,7 +123,8 @@ impl Requests {
         }
         let mut allowance = self
             .handle
-            .with_http2(|http2| http2.route_allowance(now_ns));
+            .at(now_ns)
+            .with_http2(|http2| http2.route_allowance());
         allowance.spend_part(allowance.left().div_ceil(2), |half| self.poll_woken(half));
         for stream in Vec::from_iter(self.blocked.iter().copied().take(RETRIES_MAX)) {
             if !allowance.is_used() {

@@ -98,7 +98,8 @@ async fn call(
     let mut timed = TimedCall::new(*method, metadata.sample.clone(), began_ns);
     exchange
         .handle
-        .with_http(|http| http.record_message(&mut timed, number, &message, began_ns));
+        .at(began_ns)
+        .with_http(|http| http.record_message(&mut timed, number, &message));
     let response = exchange
         .run_call(
             metadata.token.credentials(),
@@ -115,7 +116,8 @@ async fn call(
     timed.response_bytes = response.as_ref().map_or(0, |it| it.message.len());
     exchange
         .handle
-        .with_http(|http| http.record_end(&mut timed, number, code, exchange.handle.now_ns()));
+        .at(exchange.handle.now_ns())
+        .with_http(|http| http.record_end(&mut timed, number, code));
     let response = response?;
     counters.sent.add(1);
     if let Some(number) = response.more {

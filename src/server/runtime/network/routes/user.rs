@@ -20,7 +20,9 @@ pub async fn refusal(
     let handle = &exchange.handle;
     let now_ns = exchange.handle.now_ns();
     if matches!(by, Credentials::Certificate)
-        && handle.with_http(|http| http.has_certificate_of_nobody(now_ns))
+        && handle
+            .at(now_ns)
+            .with_http(|http| http.has_certificate_of_nobody())
     {
         return Some(refusal_response(&AuthError::UserEmpty.into()));
     }

@@ -142,7 +142,7 @@ fn request_missing_pages(
     request: &Request<'_>,
     turn: &mut TurnContext<'_>,
 ) -> bool {
-    let now_ns = client.shared.now_ns;
+    let now_ns = client.shared.now_ns();
     let loading = &mut client.shared.loading;
     let outcome = loading.request_missing_pages(&mut call.pages, turn.reader, now_ns, |view| {
         probes::request(view, request)

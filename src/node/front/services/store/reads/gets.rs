@@ -148,7 +148,7 @@ impl<'a, 'r> ShortPairs<'a, 'r> {
         if !self.looked_up.contains(&at) {
             // A page that is not in memory would block the worker, and only `read_alone` probes for such pages. So
             // while a probe is due, the gets take that path.
-            if shared.loading.is_probe_due(shared.now_ns) {
+            if shared.loading.is_probe_due(shared.now_ns()) {
                 return None;
             }
             let next = self.gets[at..].iter().take(LOOKUP_BATCH_KEYS);

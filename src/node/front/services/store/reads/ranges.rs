@@ -142,7 +142,7 @@ impl Ranges {
             walk.share_count(
                 &mut self.page_counts,
                 read.header.revision,
-                client.shared.now_ns,
+                client.shared.now_ns(),
             );
         }
         match parts {

@@ -21,7 +21,7 @@ impl ReadCall {
         ReadCall {
             number: info.number,
             streamed,
-            since_ns: client.shared.now_ns,
+            since_ns: client.shared.now_ns(),
             timeout_ms: info.timeout_ms,
             caller: info.caller.cloned(),
             pages: PageWait::default(),
@@ -93,7 +93,7 @@ impl SavedRead {
     ) -> Result<(), api::Error> {
         let waiter = self.call.waiter(client, self.body.len());
         let id = pending.add(client, waiter, self.call.deadline_ns())?;
-        pending.park(id, reason, self.work, self.body, client.shared.now_ns);
+        pending.park(id, reason, self.work, self.body, client.shared.now_ns());
         Ok(())
     }
 

@@ -214,11 +214,11 @@ impl ResponseStreams {
         client
             .shared
             .timings
-            .open((client.id, stream), client.shared.now_ns);
+            .open((client.id, stream), client.shared.now_ns());
         let mut response = ResponseStream {
             stream,
             work,
-            since_ns: client.shared.now_ns,
+            since_ns: client.shared.now_ns(),
             read: None,
             charged: 0,
         };
@@ -252,14 +252,14 @@ impl ResponseStreams {
             client
                 .shared
                 .scheduler
-                .queue_responses(client.id, client.shared.now_ns);
+                .queue_responses(client.id, client.shared.now_ns());
         }
     }
 
     /// Lets the responses that wait for pages look for them again.
     pub fn pages_loaded(&mut self, shared: &mut Shared) {
         for id in self.cold.drain(..) {
-            shared.scheduler.queue_responses(id, shared.now_ns);
+            shared.scheduler.queue_responses(id, shared.now_ns());
         }
     }
 
@@ -294,12 +294,11 @@ impl ResponseStreams {
         let streams = &mut client.connection.response_streams;
         let shared = &mut *client.shared;
         let probe = |view: &View<'_, Probe<'_>>| response_stream.work.probe(view);
-        let loading = &mut shared.loading;
-        let outcome =
-            loading.request_missing_pages(&mut streams.wait, reader, shared.now_ns, probe);
+        let (now_ns, loading) = (shared.now_ns(), &mut shared.loading);
+        let outcome = loading.request_missing_pages(&mut streams.wait, reader, now_ns, probe);
         if outcome.must_wait {
             streams.push_working(response_stream);
-            streams.cold_since_ns.get_or_insert(shared.now_ns);
+            streams.cold_since_ns.get_or_insert(shared.now_ns());
             if !std::mem::replace(&mut streams.queued, true) {
                 self.cold.push(client.id);
             }
@@ -383,7 +382,7 @@ impl ResponseStreams {
                 self.queue(client);
             }
             Ok(SliceResult::Chunk) => {
-                response_stream.since_ns = client.shared.now_ns;
+                response_stream.since_ns = client.shared.now_ns();
                 streams.waiting.insert(stream, response_stream);
                 respond::finish_chunk(connection, stream);
                 client.mark_changed();
@@ -459,7 +458,7 @@ impl ResponseStreams {
         client
             .shared
             .prefix_counter
-            .end(client.id, response_stream.stream, client.shared.now_ns);
+            .end(client.id, response_stream.stream, client.shared.now_ns());
     }
 
     /// Ends the responses that their client has stopped reading, if they hold what others need: a snapshot holds the
@@ -483,7 +482,7 @@ impl ResponseStreams {
                     }
                     _ => return None,
                 };
-                (shared.now_ns >= response.since_ns + limit_ms * 1_000_000)
+                (shared.now_ns() >= response.since_ns + limit_ms * 1_000_000)
                     .then_some((response.stream, error))
             });
         for (stream, error) in Vec::from_iter(stalled) {
@@ -539,6 +538,6 @@ fn step(
     work: &mut StreamTask,
     reader: &Reader,
 ) -> Result<SliceResult, Failure> {
-    let mut turn = TurnContext::new(reader, client.shared.now_ns);
+    let mut turn = TurnContext::new(reader, client.shared.now_ns());
     work.step(&turn.view()?, client.connection.output.buffer())
 }
