@@ -244,7 +244,7 @@ impl Front {
         let admit = |operation: &Operation<'_>| self.gate.admission().admit(operation);
         self.router
             .begin_turn(&mut self.clients, &admit, &self.reader);
-        for id in std::mem::take(&mut self.clients.shared.resumable) {
+        for id in self.clients.shared.take_resumable() {
             if let Some(mut connection) = self.connection(id) {
                 connection.resume();
             }
@@ -274,7 +274,9 @@ impl Front {
             }
         }
         self.router.begin_jobs(&mut self.clients, &self.reader, out);
-        let next_review_ns = self.router.review_throttle(&mut self.clients.shared);
+        let next_review_ns = self
+            .router
+            .review_throttle(&mut self.clients.shared.metrics.counts, now_ns);
         let timers = [next_review_ns, self.router.next_timer_ns(now_ns)];
         let due_ns = timers.into_iter().flatten().min();
         out.extend(due_ns.map(|due_ns| FrontOutput::TurnAt(due_ns.max(now_ns))));
@@ -405,7 +407,7 @@ impl Front {
         }
         self.next_scan_ns = now_ns + limits::DEADLINE_SCAN_MS * 1_000_000;
         clients.shared.shrink_pool();
-        clients.shared.timings.expire(now_ns);
+        clients.shared.metrics.timings.expire(now_ns);
         router.scan(clients, &self.reader);
         let member = router.member();
         if !member.awaits_members() {
@@ -490,29 +492,29 @@ impl Front {
             connections: self.clients.len() as u64,
             unsent_bytes: self.clients.shared.budgets.used().output_bytes as u64,
             access: self.clients.shared.access.counts,
-            ..self.clients.shared.counts
+            ..self.clients.shared.metrics.counts
         })
     }
 
     /// Returns the timings of sampled and slow requests. The front begins with timings that sample no request; to
     /// enable sampling, the caller replaces them through this reference.
     pub fn timings(&mut self) -> &mut Timings {
-        &mut self.clients.shared.timings
+        &mut self.clients.shared.metrics.timings
     }
 
     /// Makes the front count its calls in `counters`, which other threads may read.
     pub fn count_calls_in(&mut self, counters: Arc<CallCounters>) {
-        self.clients.shared.call_counters = counters;
+        self.clients.shared.metrics.call_counters = counters;
     }
 
     /// Begins or ends the counting of calls by prefix.
     pub fn count_prefixes(&mut self, is_on: bool) {
-        self.clients.shared.prefix_counter.switch(is_on);
+        self.clients.shared.metrics.prefix_counter.switch(is_on);
     }
 
     /// Returns the counts by prefix; empty unless calls are counted.
     pub fn prefix_counts(&self) -> &[PrefixCounts] {
-        self.clients.shared.prefix_counter.counts()
+        self.clients.shared.metrics.prefix_counter.counts()
     }
 
     /// Returns the figures about store and member for status responses.

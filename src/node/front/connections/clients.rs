@@ -16,11 +16,9 @@ use crate::access::identity::{Caller, Credentials};
 use crate::config::FrontConfig;
 use crate::flow_control::scheduler::Scheduler;
 use crate::flow_control::turn::TurnContext;
-use crate::metrics::call_counters::CallCounters;
-use crate::metrics::counts::FrontCounts;
-use crate::metrics::prefix_counts::PrefixCounter;
-use crate::metrics::timed_call::{EndedCall, TimedCall};
-use crate::metrics::timings::{Part, Timings};
+use crate::metrics::FrontMetrics;
+use crate::metrics::timed_call::TimedCall;
+use crate::metrics::timings::Part;
 use crate::requests::ids::ConnectionId;
 use core::net::IpAddr;
 use quoin_etcd::{Code, Status};
@@ -36,7 +34,6 @@ use quoin_storage::mvcc::Horizon;
 use quoin_storage::tree::Reader;
 use slab::Slab;
 use std::rc::Rc;
-use std::sync::Arc;
 
 /// When a front has to close a connection, it compares this many, and closes the one that has been
 /// idle for the longest time.
@@ -90,7 +87,7 @@ pub struct Shared {
     pub audit: Option<ClientRecorder>,
     pub budgets: Budgets,
     pub scheduler: Scheduler,
-    pub waiting: WaitingConnections,
+    pub(super) waiting: WaitingConnections,
     /// The pages that requests wait for.
     pub loading: Loading,
     /// The size limit of a request's message.
@@ -98,18 +95,12 @@ pub struct Shared {
     /// Connections that the runtime should check.
     changed: Vec<ConnectionId>,
     /// Connections that stopped at a limit and may continue.
-    pub resumable: Vec<ConnectionId>,
-    pub notices: Vec<Notice>,
+    resumable: Vec<ConnectionId>,
+    notices: Vec<Notice>,
     /// The time from which damage that a read finds is logged again; see
     /// [`Shared::report_failure`].
     next_damage_ns: u64,
-    pub prefix_counter: PrefixCounter,
-    /// Counters since the start; the fields for current values are unused here.
-    pub counts: FrontCounts,
-    pub timings: Timings,
-    pub call_counters: Arc<CallCounters>,
-    /// The calls that have ended in this turn, and were sampled or slow.
-    pub ended_calls: Vec<(ConnectionId, Box<EndedCall>)>,
+    pub metrics: FrontMetrics,
     /// Empty buffers.
     pool: Vec<Vec<u8>>,
 }
@@ -148,11 +139,7 @@ impl Clients {
                 notices: Vec::new(),
                 has_others: false,
                 next_damage_ns: 0,
-                prefix_counter: PrefixCounter::default(),
-                counts: FrontCounts::default(),
-                timings: Timings::new(0, u64::MAX, 0),
-                call_counters: Arc::default(),
-                ended_calls: Vec::new(),
+                metrics: FrontMetrics::new(),
                 pool: Vec::new(),
             },
         }
@@ -291,13 +278,21 @@ impl Shared {
     pub fn has_work(&self) -> bool {
         !self.resumable.is_empty()
             || self.has_changed()
-            || !self.ended_calls.is_empty()
+            || self.metrics.has_ended_calls()
             || self.scheduler.has_backlog()
     }
 
     /// Returns whether the runtime has connections to check.
     pub fn has_changed(&self) -> bool {
         !self.changed.is_empty()
+    }
+
+    pub fn take_resumable(&mut self) -> Vec<ConnectionId> {
+        std::mem::take(&mut self.resumable)
+    }
+
+    pub fn take_notices(&mut self) -> impl Iterator<Item = Notice> {
+        self.notices.drain(..)
     }
 
     pub fn notice(&mut self, notice: Notice) {
@@ -445,6 +440,7 @@ impl Client<'_> {
     /// Answers a request with an error.
     pub fn refuse(&mut self, request: u64, error: api::Error) {
         self.shared
+            .metrics
             .timings
             .fail((self.id, request), error.message());
         let header = self.shared.header;
@@ -458,6 +454,7 @@ impl Client<'_> {
         if let Refusal::Denied(error) = refusal {
             self.shared.access.counts.add_refusal(error);
             self.shared
+                .metrics
                 .timings
                 .fail((self.id, request), error.message());
         }
@@ -516,7 +513,7 @@ impl Client<'_> {
             self.end_timing(request);
         }
         let Shared {
-            prefix_counter,
+            metrics: FrontMetrics { prefix_counter, .. },
             budgets,
             now_ns,
             ..
@@ -534,6 +531,7 @@ impl Client<'_> {
     #[inline]
     pub fn waited(&mut self, request: u64, part: Part, since_ns: u64) {
         self.shared
+            .metrics
             .timings
             .waited((self.id, request), part, since_ns, self.shared.now_ns);
     }
@@ -541,7 +539,7 @@ impl Client<'_> {
     /// Passes on the times of a native request whose response is complete, if they were recorded.
     #[inline]
     pub fn end_timing(&mut self, request: u64) {
-        let timings = &mut self.shared.timings;
+        let timings = &mut self.shared.metrics.timings;
         if !self.connection.protocol.has_call_streams()
             && let Some(timing) = timings.take((self.id, request))
         {
@@ -553,7 +551,7 @@ impl Client<'_> {
     pub fn record_message(&mut self, call: &mut TimedCall, number: u64, message: &[u8]) {
         let shared = &mut *self.shared;
         call.record_message(
-            &mut shared.timings,
+            &mut shared.metrics.timings,
             (self.id, number),
             message,
             shared.now_ns,
@@ -563,13 +561,9 @@ impl Client<'_> {
     /// Counts the end of the call `number`, and reports it if it was sampled or slow.
     pub fn record_end(&mut self, call: &mut TimedCall, number: u64, code: Code) {
         let shared = &mut *self.shared;
-        let (method, took_ns) = call.elapsed(shared.now_ns);
-        shared.call_counters.of(method).record_end(code, took_ns);
-        if let Some(ended) = call.end(&mut shared.timings, (self.id, number), code, shared.now_ns)
-            && shared.ended_calls.len() < limits::TIMED_REQUESTS
-        {
-            shared.ended_calls.push((self.id, Box::new(ended)));
-        }
+        shared
+            .metrics
+            .record_end(call, (self.id, number), code, shared.now_ns);
     }
 
     /// Ends a call of etcd's API, with an error if it is refused.

@@ -49,6 +49,16 @@ impl Shared {
         }
     }
 
+    /// Returns whether connections wait for the member's window.
+    pub fn has_window_waiters(&self) -> bool {
+        !self.waiting.for_replica.is_empty()
+    }
+
+    #[cfg(test)]
+    pub fn waiting(&self) -> &super::waiting::WaitingConnections {
+        &self.waiting
+    }
+
     /// Returns whether [`Clients::continue_waiting`] has something to do.
     pub fn can_continue_waiting(&self, congestion: impl FnOnce() -> Congestion) -> bool {
         let waiting = &self.waiting;

@@ -130,7 +130,7 @@ impl Gate {
             begin_trace(client, get.number, &operation);
         };
         let count = router.dispatch_gets(client, &info, gets, begin, turn);
-        client.shared.counts.reads += count as u64;
+        client.shared.metrics.counts.reads += count as u64;
         count
     }
 
@@ -255,7 +255,7 @@ impl Gate {
     pub fn continue_waiting(&mut self, router: &Router, clients: &mut Clients) -> Option<FrontId> {
         let shared = &clients.shared;
         let usage = router.window_usage(&shared.budgets);
-        let has_waiters = !shared.waiting.for_replica.is_empty();
+        let has_waiters = shared.has_window_waiters();
         let next_front = self.window.end_turn(usage, has_waiters);
         let congestion = self.congestion(router, &shared.budgets);
         if !congestion.is_any() {
@@ -268,7 +268,7 @@ impl Gate {
     /// Returns whether [`Gate::continue_waiting`] has something to do.
     pub fn can_continue_waiting(&self, router: &Router, shared: &Shared) -> bool {
         let usage = router.window_usage(&shared.budgets);
-        let has_waiters = !shared.waiting.for_replica.is_empty();
+        let has_waiters = shared.has_window_waiters();
         self.window.has_work(usage, has_waiters)
             || shared.can_continue_waiting(|| self.congestion(router, &shared.budgets))
     }

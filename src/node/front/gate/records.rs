@@ -8,7 +8,7 @@ use crate::waiting::waiter::RequestInfo;
 #[inline]
 pub fn count_by_prefix(client: &mut Client<'_>, info: &RequestInfo<'_>, operation: &Operation<'_>) {
     let now_ns = client.shared.now_ns();
-    let counter = &mut client.shared.prefix_counter;
+    let counter = &mut client.shared.metrics.prefix_counter;
     if counter.is_on() {
         counter.begin(client.id, info.number, operation, info.bytes, now_ns);
     }
@@ -26,7 +26,7 @@ pub fn begin_trace(client: &mut Client<'_>, number: u64, operation: &Operation<'
         return;
     }
     let now_ns = client.shared.now_ns();
-    let timings = &mut client.shared.timings;
+    let timings = &mut client.shared.metrics.timings;
     let is_sampled = match &parent {
         Some(parent) => parent.is_sampled,
         None => timings.draw(),

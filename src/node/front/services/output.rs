@@ -60,11 +60,11 @@ impl Clients {
     pub fn report(&mut self, is_stopping: bool, out: &mut Vec<FrontOutput>) {
         self.take_changed(|id| out.push(FrontOutput::Changed(id)));
         let shared = &mut self.shared;
-        out.extend(shared.notices.drain(..).map(FrontOutput::Notice));
-        for (id, timing) in shared.timings.ended.drain(..) {
+        out.extend(shared.take_notices().map(FrontOutput::Notice));
+        for (id, timing) in shared.metrics.timings.ended.drain(..) {
             out.push(FrontOutput::Timed(id, Box::new(timing)));
         }
-        let calls = shared.ended_calls.drain(..);
+        let calls = shared.metrics.take_ended_calls();
         out.extend(calls.map(|(id, call)| FrontOutput::CallEnded(id, call)));
         let now_ns = shared.now_ns();
         if let Some(audit) = &mut shared.audit

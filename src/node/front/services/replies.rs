@@ -50,7 +50,13 @@ pub fn reply(
         let event = lock_event(outcome);
         workflows.push_event(lock_workflow, event);
     } else if let Some(mut client) = waiter.finish(clients) {
-        waiter.time_write(&outcome, replies, client.shared);
+        let now_ns = client.shared.now_ns();
+        waiter.time_write(
+            &outcome,
+            replies,
+            &mut client.shared.metrics.timings,
+            now_ns,
+        );
         client.count_response(waiter.request, |client| {
             send_outcome(client, &waiter, &header, outcome, reader);
         });

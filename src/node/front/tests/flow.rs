@@ -59,7 +59,7 @@ fn large_requests_that_arrive_interleaved_are_all_served_in_bounded_memory() {
     }
     assert_eq!(served, clients.len());
     let shared = &bench.front.clients.shared;
-    let left = (shared.waiting.permits, shared.budgets.used().overdraft);
+    let left = (shared.waiting().permits, shared.budgets.used().overdraft);
     assert_eq!((left, shared.budgets.used().input_bytes), ((0, 0), 0));
 }
 
@@ -86,7 +86,7 @@ fn nobody_waits_for_ever_behind_requests_that_are_never_completed() {
     assert_eq!(other.take(&mut bench).len(), 1, "small ones do not wait");
     bench.later(limits::OVERDRAFT_STALL_MS + 1);
     assert!(refusals(&mut bench) > 50);
-    assert!(bench.front.clients.shared.waiting.for_memory.is_empty());
+    assert!(bench.front.clients.shared.waiting().for_memory.is_empty());
 }
 
 #[test]

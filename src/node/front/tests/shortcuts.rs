@@ -152,7 +152,7 @@ impl Front {
     }
 
     pub(super) fn take_notices(&mut self) -> Vec<Notice> {
-        std::mem::take(&mut self.clients.shared.notices)
+        self.clients.shared.take_notices().collect()
     }
 
     /// Returns the number of unanswered requests, and the bytes of unread responses.

@@ -1,7 +1,8 @@
 //! A request as it arrived, and what a front keeps of it until it is answered.
 
 use crate::access::identity::Caller;
-use crate::connections::clients::{Client, Clients, Shared};
+use crate::connections::clients::{Client, Clients};
+use crate::metrics::timings::Timings;
 use crate::metrics::timings::add_write;
 use crate::requests::get::{Get, HeldGets};
 use crate::requests::ids::{ConnectionId, LockWorkflowId};
@@ -91,14 +92,14 @@ impl<'a> RequestInfo<'a> {
     }
 
     /// Returns the deadline of the request, which has just arrived.
-    pub fn deadline_ns(&self, request: &Request<'_>, shared: &Shared) -> u64 {
+    pub fn deadline_ns(&self, request: &Request<'_>, request_limit_ns: u64, now_ns: u64) -> u64 {
         // A physical compaction has no fixed limit: it is answered when its space is reusable,
         // which takes longer the more there is to free.
         let limit_ns = match request {
             Request::Compact(compact) if compact.physical => u64::MAX,
-            _ => shared.request_limit_ns,
+            _ => request_limit_ns,
         };
-        deadline_ns(shared.now_ns(), limit_ns, self.timeout_ms)
+        deadline_ns(now_ns, limit_ns, self.timeout_ms)
     }
 }
 
@@ -220,8 +221,8 @@ impl Waiter {
     }
 
     /// Returns the deadline of a request with the server's usual limit.
-    pub fn deadline_ns(&self, shared: &Shared) -> u64 {
-        deadline_ns(self.since_ns, shared.request_limit_ns, self.timeout_ms)
+    pub fn deadline_ns(&self, request_limit_ns: u64) -> u64 {
+        deadline_ns(self.since_ns, request_limit_ns, self.timeout_ms)
     }
 
     /// Returns the error for the client if no reply arrives in time.
@@ -237,10 +238,16 @@ impl Waiter {
 
     /// Records the times of a write that these replies answer, if it is being timed.
     #[inline]
-    pub fn time_write(&self, outcome: &Outcome, replies: &Replies, shared: &mut Shared) {
+    pub fn time_write(
+        &self,
+        outcome: &Outcome,
+        replies: &Replies,
+        timings: &mut Timings,
+        now_ns: u64,
+    ) {
         let key = (self.connection, self.request);
-        let now_ns = shared.now_ns().max(replies.applied_ns);
-        let Some(timing) = shared.timings.after_wait(key, self.since_ns, now_ns) else {
+        let now_ns = now_ns.max(replies.applied_ns);
+        let Some(timing) = timings.after_wait(key, self.since_ns, now_ns) else {
             return;
         };
         let batches = &replies.batches;

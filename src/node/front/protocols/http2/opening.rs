@@ -85,7 +85,7 @@ impl Http2<'_> {
                     method if method.is_subscription() => Content::Events,
                     _ => Content::Other,
                 };
-                let counters = &self.front.client.shared.call_counters;
+                let counters = &self.front.client.shared.metrics.call_counters;
                 counters.record_start(call.method, client_version_index(head.version));
                 let call = self.begin_call(id, call, fields, content_type, token);
                 return Some((Kind::Call(call), weight, content));
@@ -119,6 +119,7 @@ impl Http2<'_> {
             .front
             .client
             .shared
+            .metrics
             .timings
             .sample_call(|name| fields.get(name));
         Box::new(Call {

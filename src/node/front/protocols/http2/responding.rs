@@ -130,7 +130,7 @@ impl Http2<'_> {
         if let Some(status) = response.refused {
             return self.deliver_refusal(id, status);
         }
-        let counters = &self.front.client.shared.call_counters;
+        let counters = &self.front.client.shared.metrics.call_counters;
         counters.sent_bytes.add(bytes.len() as u64);
         if !response.more || call.method().server_streaming() {
             counters.of(call.method()).sent.add(response.count as u64);

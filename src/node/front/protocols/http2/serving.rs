@@ -164,7 +164,7 @@ impl Http2<'_> {
         (call.phase, call.active_ns) = (Phase::Started, client.shared.now_ns());
         call.unanswered += usize::from(method.has_response_per_message());
         client.record_message(&mut call.timed, number, message);
-        let counters = &client.shared.call_counters;
+        let counters = &client.shared.metrics.call_counters;
         counters.received_bytes.add(message.len() as u64);
         counters.of(method).received.add(1);
         if let (Method::Watch, Some(library)) = (method, call.head.library) {

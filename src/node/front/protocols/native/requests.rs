@@ -35,7 +35,7 @@ pub fn serve_request(
         }
     };
     if disposition == Disposition::Handled {
-        client.shared.counts.native += 1;
+        client.shared.metrics.counts.native += 1;
     }
     disposition
 }
@@ -64,7 +64,7 @@ pub fn serve_gets<'g>(
     gets.push(first);
     let later = later.take_while(|get| get.serializable == first.serializable);
     let count = gate.serve_gets(router, client, (info, freshness), &mut gets, later, turn);
-    client.shared.counts.native += count as u64;
+    client.shared.metrics.counts.native += count as u64;
     gets[..count]
         .iter()
         .map(|get| FRAME_HEADER_BYTES + get.bytes)
@@ -89,7 +89,7 @@ pub fn serve_puts<'f>(
     let info = RequestInfo::from_frame(client, frame, caller.as_ref());
     let later = later.map_while(|it| Some((it.id, it.body, Operation::from_frame(&it).ok()?)));
     let (count, bytes) = gate.serve_puts(router, client, (info, freshness), first, later, turn);
-    client.shared.counts.native += count as u64;
+    client.shared.metrics.counts.native += count as u64;
     count * FRAME_HEADER_BYTES + bytes
 }
 

@@ -105,8 +105,7 @@ impl Router {
                 .workflows()
                 .push_event(lock_workflow, LockEvent::Cancelled);
         }
-        clients.shared.prefix_counter.forget(id);
-        clients.shared.timings.forget(id);
+        clients.shared.metrics.forget(id);
         let budgets = &mut clients.shared.budgets;
         self.store.streams().drop_all(&mut connection, budgets);
         clients.shared.release(connection);

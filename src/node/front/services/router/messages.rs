@@ -45,7 +45,9 @@ impl Router {
             } => self.cluster.set_stats(total_bytes, commit_index),
             FrontInput::PagesLoaded(is_read) => {
                 clients.shared.loading.end_load(is_read, now_ns);
-                self.store.streams().pages_loaded(&mut clients.shared);
+                self.store
+                    .streams()
+                    .pages_loaded(&mut clients.shared.scheduler, now_ns);
                 self.watches.pages_loaded();
             }
             FrontInput::Password(result) => self.auth.end_job(clients, pending, reader, result),

@@ -2,6 +2,7 @@
 
 use super::Router;
 use crate::connections::clients::{Client, Clients, Shared};
+use crate::metrics::counts::FrontCounts;
 use crate::services::locks::{Admit, LockContext};
 use crate::services::replies;
 use quoin_protocol::api;
@@ -30,7 +31,10 @@ impl Router {
             || self.locks.has_work()
             || self.watches.has_work()
             || self.claim_waits.has_work(&self.watches, shared.now_ns())
-            || self.pending.parking().has_work(shared)
+            || self
+                .pending
+                .parking()
+                .has_work(&shared.budgets, &shared.loading, shared.now_ns())
     }
 
     /// Answers cancelled requests, and continues the locks.
@@ -114,7 +118,7 @@ impl Router {
         let has_events = self.watches.has_events();
         if has_events {
             let workflows = self.locks.workflows();
-            clients.shared.counts.events +=
+            clients.shared.metrics.counts.events +=
                 self.watches
                     .deliver(laggard_cost, clients, workflows, reader);
             self.run_locks(clients, admit, reader);
@@ -126,13 +130,12 @@ impl Router {
     }
 
     /// Opens or closes the throttle for watches that are far behind. Returns when the next turn must look at it again.
-    pub fn review_throttle(&mut self, shared: &mut Shared) -> Option<u64> {
-        let now_ns = shared.now_ns();
+    pub fn review_throttle(&mut self, counts: &mut FrontCounts, now_ns: u64) -> Option<u64> {
         let are_far_behind = self.watches.matcher().are_far_behind();
         self.pending.review_throttle(are_far_behind, now_ns);
         let waits = self.pending.parking().waits_for_watches();
-        shared.counts.lag_reports += u64::from(are_far_behind);
-        shared.counts.paced_turns += u64::from(waits);
+        counts.lag_reports += u64::from(are_far_behind);
+        counts.paced_turns += u64::from(waits);
         waits.then_some(now_ns + WATCH_WINDOW_POLL_NS)
     }
 

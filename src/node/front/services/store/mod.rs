@@ -102,7 +102,11 @@ impl Store {
             }
             Request::LeaseKeepAlive(_) | Request::LeaseTimeToLive(_) | Request::Leases => {
                 let waiter = Waiter::new(client, info);
-                let deadline_ns = info.deadline_ns(request, client.shared);
+                let deadline_ns = info.deadline_ns(
+                    request,
+                    client.shared.request_limit_ns,
+                    client.shared.now_ns(),
+                );
                 self.leases
                     .queue(client, pending, waiter, request, deadline_ns)
             }

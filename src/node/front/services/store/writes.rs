@@ -89,7 +89,11 @@ impl Writes {
             _ => CommandKind::from_wire(wire::request_kind(request)).expect("a write"),
         };
         let now_ns = client.shared.now_ns();
-        let deadline_ns = info.deadline_ns(request, client.shared);
+        let deadline_ns = info.deadline_ns(
+            request,
+            client.shared.request_limit_ns,
+            client.shared.now_ns(),
+        );
         let mut waiter = Waiter::new(client, info);
         match self.quota.charge(request, info.bytes, turn.reader, now_ns) {
             QuotaVerdict::Fits => {

@@ -11,9 +11,10 @@
 //! The proxy sends the watches of all its clients with the token of one, and checks each client's own permission only
 //! when its watch begins. So any revocation ends all watches of the proxy, whichever user it concerns.
 
+use crate::access::check::Access;
 use crate::access::check::{Moment, Refusal};
 use crate::access::revocations::AuthDigest;
-use crate::connections::clients::{Client, Clients, Shared};
+use crate::connections::clients::{Client, Clients};
 use crate::connections::connection::Connection;
 use crate::connections::protocol::Encoding;
 use crate::connections::respond;
@@ -189,7 +190,7 @@ impl Review {
         };
         let mut call_error = None;
         let mut checked = 0;
-        if may_have_lost_permissions(client.shared, root, entry) {
+        if may_have_lost_permissions(&mut client.shared.access, root, entry) {
             let address = client.connection.identity.address;
             for keys in watches.keys_of(entry.id) {
                 checked += 1;
@@ -283,14 +284,12 @@ pub fn ends_as_a_whole(connection: &Connection, number: u64) -> bool {
 
 /// Returns whether the user of a stream may have lost a permission since its watches were permitted.
 fn may_have_lost_permissions(
-    shared: &mut Shared,
+    access: &mut Access,
     root: PinnedRoot<'_>,
     stream: &WatchStream,
 ) -> bool {
     let caller = stream.caller.as_ref();
-    let verdict = shared
-        .access
-        .check(root, caller, Moment::Later, Class::User);
+    let verdict = access.check(root, caller, Moment::Later, Class::User);
     let permissions = verdict
         .ok()
         .and_then(|authorization| authorization.permissions);

@@ -10,7 +10,8 @@ pub mod throttle;
 
 use super::waiter::Waiter;
 use crate::config::FrontConfig;
-use crate::connections::clients::{Client, Clients, Shared};
+use crate::connections::budget::Budgets;
+use crate::connections::clients::{Client, Clients};
 use crate::flow_control::fair_queue::FairQueue;
 use crate::flow_control::write_window::Usage;
 use crate::requests::ids::ConnectionId;
@@ -95,15 +96,15 @@ impl Parking {
         }
     }
 
-    pub fn has_work(&self, shared: &Shared) -> bool {
+    pub fn has_work(&self, budgets: &Budgets, loading: &Loading, now_ns: u64) -> bool {
         !self.for_next_barrier.is_empty()
             || !self.ready_pipelined.is_empty()
             || !self.ready_light.is_empty()
-            || self.has_loaded_pages(&shared.loading)
-            || self.reads_for_memory.has_work(&shared.budgets)
-            || self.commands_for_memory.has_work(&shared.budgets)
-            || self.has_waited_for_watches(shared.now_ns())
-            || self.is_command_due(shared.now_ns())
+            || self.has_loaded_pages(loading)
+            || self.reads_for_memory.has_work(budgets)
+            || self.commands_for_memory.has_work(budgets)
+            || self.has_waited_for_watches(now_ns)
+            || self.is_command_due(now_ns)
     }
 
     #[inline]

@@ -57,7 +57,7 @@ impl Pending {
 
     fn add_run(&mut self, client: &mut Client<'_>, mut run: Waiter) -> Result<Parked, api::Error> {
         run.stage = Stage::ParkedRead(Reason::Barrier);
-        let deadline_ns = run.deadline_ns(client.shared);
+        let deadline_ns = run.deadline_ns(client.shared.request_limit_ns);
         let id = self.add(client, run, deadline_ns)?;
         Ok(record(id, self.waiters.get(id).expect("it was just added")))
     }

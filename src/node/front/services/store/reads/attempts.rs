@@ -54,13 +54,17 @@ impl<'f> Reads<'f> {
         turn: &mut TurnContext<'_>,
     ) -> Result<(), api::Error> {
         let request = &call.request;
-        client.shared.counts.reads += 1;
+        client.shared.metrics.counts.reads += 1;
         if is_serializable || self.pending.has_local_reads() {
             let call = ReadCall::new(client, info, call.streamed);
             return self.read(client, call, request, turn);
         }
         let body = info.copy_body(request)?;
-        let deadline_ns = info.deadline_ns(request, client.shared);
+        let deadline_ns = info.deadline_ns(
+            request,
+            client.shared.request_limit_ns,
+            client.shared.now_ns(),
+        );
         let work = Work::Read {
             kind: wire::request_kind(request),
             streamed: call.streamed,
@@ -91,6 +95,7 @@ impl<'f> Reads<'f> {
             // The read is timed from its arrival on, because many short waits for pages may add up to a slow request.
             client
                 .shared
+                .metrics
                 .timings
                 .open((client.id, call.number), call.since_ns);
             let reason = Reason::Pages(call.pages);

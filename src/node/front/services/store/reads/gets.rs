@@ -1,7 +1,7 @@
 //! Serves runs of gets, at once or after a barrier.
 
 use super::attempts::Reads;
-use crate::connections::clients::{Client, Shared};
+use crate::connections::clients::Client;
 use crate::connections::read_call::ReadCall;
 use crate::connections::respond;
 use crate::flow_control::turn::{TurnContext, output_cost};
@@ -9,6 +9,7 @@ use crate::metrics::timings::Part;
 use crate::requests::get::{Get, Gets};
 use crate::waiting::waiter::{RequestInfo, Waiter};
 use arrayvec::ArrayVec;
+use quoin_node_base::loading::Loading;
 use quoin_protocol::api;
 use quoin_state::apply::with_api_pair;
 use quoin_state::audit::Call;
@@ -143,12 +144,12 @@ impl<'a, 'r> ShortPairs<'a, 'r> {
 
     /// Returns the pair for a get if it exists and is short, and the revision of the store.
     #[inline]
-    fn find(&mut self, at: usize, shared: &Shared) -> Option<(&KeyValue<'a>, i64)> {
+    fn find(&mut self, at: usize, loading: &Loading, now_ns: u64) -> Option<(&KeyValue<'a>, i64)> {
         let view = self.view.as_ref()?;
         if !self.looked_up.contains(&at) {
             // A page that is not in memory would block the worker, and only `read_alone` probes for such pages. So
             // while a probe is due, the gets take that path.
-            if shared.loading.is_probe_due(shared.now_ns()) {
+            if loading.is_probe_due(now_ns) {
                 return None;
             }
             let next = self.gets[at..].iter().take(LOOKUP_BATCH_KEYS);
@@ -164,7 +165,8 @@ impl<'a, 'r> ShortPairs<'a, 'r> {
     #[inline]
     fn try_send(&mut self, at: usize, client: &mut Client<'_>, turn: &mut TurnContext<'_>) -> bool {
         let number = self.gets[at].number;
-        let Some((pair, revision)) = self.find(at, client.shared) else {
+        let Some((pair, revision)) = self.find(at, &client.shared.loading, client.shared.now_ns())
+        else {
             return false;
         };
         if pair.key.len() + pair.value.len() + RESPONSE_OVERHEAD_MAX > client.reservable_bytes() {

@@ -14,7 +14,7 @@ mod memory;
 
 use super::read_revisions::ReadRevisions;
 use crate::connections::budget::Budgets;
-use crate::connections::clients::{Client, Clients, Shared};
+use crate::connections::clients::{Client, Clients};
 use crate::connections::connection::Connection;
 use crate::connections::protocol::Encoding;
 use crate::connections::read_call::{ReadCall, SavedRead};
@@ -26,6 +26,7 @@ use crate::connections::response_streams::snapshot::{
     SnapshotHolds, SnapshotStream, snapshot_too_slow,
 };
 use crate::connections::response_streams::task::{ConnectionStreams, ResponseStream, StreamTask};
+use crate::flow_control::scheduler::Scheduler;
 use crate::flow_control::turn::{SliceResult, TurnContext};
 use crate::metrics::timings::Part;
 use crate::requests::ids::ConnectionId;
@@ -213,6 +214,7 @@ impl ResponseStreams {
         self.open += 1;
         client
             .shared
+            .metrics
             .timings
             .open((client.id, stream), client.shared.now_ns());
         let mut response = ResponseStream {
@@ -257,9 +259,9 @@ impl ResponseStreams {
     }
 
     /// Lets the responses that wait for pages look for them again.
-    pub fn pages_loaded(&mut self, shared: &mut Shared) {
+    pub fn pages_loaded(&mut self, scheduler: &mut Scheduler, now_ns: u64) {
         for id in self.cold.drain(..) {
-            shared.scheduler.queue_responses(id, shared.now_ns());
+            scheduler.queue_responses(id, now_ns);
         }
     }
 
@@ -373,6 +375,7 @@ impl ResponseStreams {
         let stream = response_stream.stream;
         client
             .shared
+            .metrics
             .prefix_counter
             .add_response(client.id, stream, written);
         let streams = &mut connection.response_streams;
@@ -418,6 +421,7 @@ impl ResponseStreams {
         }
         client
             .shared
+            .metrics
             .timings
             .fail((client.id, stream), failure.to_api().message());
         self.end(client, &mut response_stream);
@@ -455,10 +459,11 @@ impl ResponseStreams {
     fn end(&mut self, client: &mut Client<'_>, response_stream: &mut ResponseStream) {
         self.release_call(client, response_stream);
         client.end_timing(response_stream.stream);
-        client
-            .shared
-            .prefix_counter
-            .end(client.id, response_stream.stream, client.shared.now_ns());
+        client.shared.metrics.prefix_counter.end(
+            client.id,
+            response_stream.stream,
+            client.shared.now_ns(),
+        );
     }
 
     /// Ends the responses that their client has stopped reading, if they hold what others need: a snapshot holds the
