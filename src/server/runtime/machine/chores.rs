@@ -1,5 +1,5 @@
-//! One thread for all periodic work that is short. A chore delays the others, so none may wait for the store's disk or
-//! for the network.
+//! One thread for all periodic work that is short. A chore delays the others, so none may wait without a limit, as a
+//! call for a disk or for the network can.
 
 use super::cores::ThreadRole;
 use super::spawn::start_thread;

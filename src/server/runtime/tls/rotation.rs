@@ -2,10 +2,7 @@
 
 use super::context::TlsContext;
 use crate::config::Side;
-use crate::runtime::machine::chores;
-use quoin_data::start_error::StartError;
-use std::ops::ControlFlow;
-use std::sync::Arc;
+use std::thread;
 use std::time::Duration;
 
 /// How often the files are examined. They are read when they have not changed for this long,
@@ -13,7 +10,7 @@ use std::time::Duration;
 const INTERVAL: Duration = Duration::from_millis(500);
 
 /// Watches the files of one side, for the life of the process.
-pub fn watch_files(context: Arc<TlsContext>) -> Result<(), StartError> {
+pub fn watch_files(context: &TlsContext) {
     let whom = match context.side {
         Side::Clients => "clients",
         Side::Peers => "members",
@@ -21,13 +18,14 @@ pub fn watch_files(context: Arc<TlsContext>) -> Result<(), StartError> {
     let mut used = context.first_stamps.clone();
     let mut seen = used.clone();
     let mut last_error = None;
-    chores::repeat(INTERVAL, move || {
+    loop {
+        thread::sleep(INTERVAL);
         let before = std::mem::replace(&mut seen, context.stamps());
         if seen != before {
             last_error = None;
         }
         if seen != before || seen == used {
-            return ControlFlow::Continue(());
+            continue;
         }
         match context.read() {
             // The files have changed again while they were read.
@@ -49,6 +47,5 @@ pub fn watch_files(context: Arc<TlsContext>) -> Result<(), StartError> {
                 last_error = Some(error);
             }
         }
-        ControlFlow::Continue(())
-    })
+    }
 }

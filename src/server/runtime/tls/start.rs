@@ -5,6 +5,8 @@ use super::context::TlsContext;
 use super::protocol::Protocol;
 use super::rotation::watch_files;
 use crate::config::{Config, Side};
+use crate::runtime::machine::cores::ThreadRole;
+use crate::runtime::machine::spawn::start_thread;
 use quoin_data::start_error::StartError;
 use std::sync::Arc;
 
@@ -31,9 +33,14 @@ impl TlsContexts {
         })
     }
 
-    /// Replaces the certificates from now on, when their files change.
+    /// Starts the threads that replace the certificates when their files change.
     pub fn watch_files(&self) -> Result<(), StartError> {
-        self.iter().map(Arc::clone).try_for_each(watch_files)
+        for context in self.iter().map(Arc::clone) {
+            start_thread("quoin-certs", ThreadRole::Background, move || {
+                watch_files(&context)
+            })?;
+        }
+        Ok(())
     }
 
     /// Returns the contexts that exist.
