@@ -16,7 +16,7 @@ pub const PURGE_BYTES_PER_CHECKPOINT: u64 = 24 * MIB as u64;
 /// Minimum time between a checkpoint and the next one made for the purge. Together with
 /// [`PURGE_BYTES_PER_CHECKPOINT`] this sets the purge's write rate.
 pub const PURGE_CHECKPOINT_MS: u64 = 400;
-/// The most space that is kept in this way.
+/// The most space that a compaction has freed, and that is kept for new writes.
 pub const FREED_SPACE_BYTES_MAX: u64 = 1 << 30;
 /// That space is returned to the file system if nothing is written for this long.
 pub const FREED_SPACE_IDLE_MS: u64 = 3_000;
@@ -36,10 +36,6 @@ pub const SLICE_UNITS_DUE: usize = 4;
 pub const DEBT_EVENT_BYTES: usize = 2_048;
 /// The time between two slices without a debt, while clients write.
 pub const SLICE_PAUSE_US: u64 = 1_000;
-/// The most entries whose keys are looked up ahead at a time.
-pub const LOOK_UPS: usize = 64;
-/// The most jobs at a time: the look-ups, the flush, the trimming of its journal, and the purge.
-pub const JOBS: usize = LOOK_UPS + 3;
 /// Reserved disk space, so that checkpoints still work when the disk is full.
 pub const TREE_RESERVE_BYTES: u64 = 192 * MIB as u64;
 /// The part of [`TREE_RESERVE_BYTES`] that deletes leave for compaction; see [`PURGE_PAGES_MAX`].

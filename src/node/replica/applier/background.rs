@@ -12,8 +12,9 @@ use quoin_node_base::messages::FrontId;
 use quoin_protocol::api::AlarmKind;
 use quoin_state::apply::{Failure, is_raised};
 use quoin_state::command::Batch;
-use quoin_state::limits;
 
+/// The most entries whose keys are looked up ahead at a time.
+const LOOK_UPS: usize = 64;
 /// A snapshot waits at most this long for a purge that was deferred.
 const SNAPSHOT_PURGE_WAIT_MS: u64 = 3_000;
 
@@ -28,9 +29,9 @@ impl Applier {
         if !self.machine.store().needs_look_ups() {
             return;
         }
-        let last = self.meta().applied_index + limits::LOOK_UPS as u64;
+        let last = self.meta().applied_index + LOOK_UPS as u64;
         for entry in entries.iter().take_while(|entry| entry.index <= last) {
-            if self.look_ups < limits::LOOK_UPS
+            if self.look_ups < LOOK_UPS
                 && Batch::head(&entry.data).is_some_and(|(_, count)| count >= commands_min)
             {
                 self.look_ups += 1;

@@ -20,7 +20,7 @@ use quoin_node_base::messages::{FrontId, FrontInput, PurgeHolder};
 use quoin_state::limits;
 use quoin_storage::mvcc::Horizon;
 
-/// How long after the end of a snapshot that factor applies.
+/// How long after the end of a snapshot the log keeps more entries for the member that has received it.
 const SNAPSHOT_CATCH_UP_MS: u64 = 30 * 60 * 1_000;
 /// How long the purge of a compaction waits for live watches to receive the events that it removes.
 const WATCH_PURGE_WAIT_MS: u64 = 1_000;

@@ -43,7 +43,7 @@
 //!   - Number: one at a time.
 //!   - Bytes: none of its own, because its pages are in memory anyway.
 //! - **Replica to its job threads, and back:** look-ups, slices of the flush and of the purge; their results.
-//!   - Number: `JOBS`; further entries are not looked up ahead.
+//!   - Number: `LOOK_UPS` look-ups, and one job of each other kind; further entries are not looked up ahead.
 //!   - Bytes: the entries of `LOOK_UP_KEYS` keys, or a few hundred leaves, for each.
 //! - **Replica to a front:** responses to writes, barriers and lease queries; changes of Raft's status; new
 //!   roots.

@@ -13,7 +13,7 @@ use quoin_replica::messages::ReplicaInput;
 use quoin_storage::tree::TreeHandle;
 use std::sync::Arc;
 
-/// Pools of one thread each, because each has a core of its own, and a look-up must not wait for the purge.
+/// Pools of one thread each, because each may have a core of its own, and a look-up must not wait for the purge.
 pub struct JobThreads {
     pools: Vec<Arc<Pool<JobThread>>>,
 }

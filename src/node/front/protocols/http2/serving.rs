@@ -20,7 +20,7 @@ use std::task::Poll;
 /// A compressed gRPC message up to this size is decompressed by the worker itself; a longer one by
 /// a helper thread. The slowest messages take about a microsecond for each compressed byte.
 const GZIP_BYTES_INLINE: usize = limits::KIB;
-/// Compressed bytes that count as one more request in a [`limits::QUANTUM`](super::QUANTUM) if the worker decompresses them.
+/// Compressed bytes that count as one more request in a [`limits::QUANTUM`] if the worker decompresses them.
 const GZIP_BYTES_PER_COST: usize = 8;
 
 /// A message that waits for capacity keeps its place, and later ones of its lane may pass it. An attempt that fails
